@@ -17,8 +17,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a slot is read from its next primaries while others write to the old ones only',
     file: 'src/topology/steps.ts',
-    text: '    stages[slot] = FILLING;',
-    becomes: '    stages[slot] = SWITCHING;',
+    text: '.first(room), FILLING);',
+    becomes: '.first(room), SWITCHING);',
     faultProfile: ['hasMoves'],
     load: BUSY,
   },
@@ -33,8 +33,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: 'nobody waits until the next primaries have what the old ones had',
     file: STEWARD,
-    text: 'return members.every((member) => !map.isPresent(member) || hasTaken(member, slot));',
-    becomes: 'return members.every((member) => map.isPresent(member) || hasTaken(member, slot));',
+    text: 'handedOver: SlotSet.ALL.without(open),',
+    becomes: 'handedOver: SlotSet.ALL,',
     faultProfile: ['hasMoves', 'hasPartitions', 'hasIslands'],
     load: BUSY,
   },

@@ -8,9 +8,9 @@ import {
   INCARNATION_EPOCH_MS,
   type KeyspaceNumber,
   type NodeId,
-  SLOT_COUNT,
   type Slot,
 } from '../base/ids.ts';
+import type { SlotSet } from '../base/slot-set.ts';
 import { actorOf, compareDots, NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../causality/version-vector.ts';
 import type { Clock, Random } from '../host/host.ts';
@@ -236,8 +236,12 @@ export class ClusterMap implements ClusterView {
     return this.topology.twinOf(number);
   }
 
-  perKind<T>(find: (slot: Slot) => T): (slot: Slot) => T {
-    return this.topology.perKind(find);
+  heldBy(keyspace: Keyspace, member: MemberIndex): SlotSet {
+    return this.topology.heldBy(keyspace, member);
+  }
+
+  slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet {
+    return this.topology.slotsWhere(isMeant);
   }
 
   otherSide(keyspace: Keyspace, slot: Slot): OtherSide | undefined {
@@ -332,19 +336,15 @@ export class ClusterMap implements ClusterView {
   /** The ring for clients: ranges of slots, each with the node to ask at present. */
   ownedRanges(without?: MemberIndex): OwnedRange[] {
     const keyspace = this.topology.keyspaces[0] as Keyspace;
-    const contactOf = this.perKind((slot) => this.contact(keyspace, slot, without));
     const ranges: OwnedRange[] = [];
-    let from = 0;
-    let owner = contactOf(0 as Slot);
-    for (let slot = 1; slot <= SLOT_COUNT; slot++) {
-      const isLast = slot === SLOT_COUNT;
-      const next = isLast ? undefined : contactOf(slot as Slot);
-      if (slot < SLOT_COUNT && next === owner) continue;
+    let before: MemberIndex | undefined;
+    for (const { fromSlot, toSlot } of this.topology.spans) {
+      const owner = this.contact(keyspace, fromSlot, without);
       if (owner !== undefined) {
-        ranges.push({ from: from as Slot, to: (slot - 1) as Slot, owner: this.nodeId(owner) });
+        const from = owner === before ? (ranges.pop() as OwnedRange).from : fromSlot;
+        ranges.push({ from, to: toSlot, owner: this.nodeId(owner) });
       }
-      from = slot;
-      owner = next;
+      before = owner;
     }
     return ranges;
   }

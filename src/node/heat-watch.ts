@@ -2,7 +2,7 @@
 // how busy it is with what gossip says of the others, and asks the cluster to decide the rest.
 
 import { messageOf } from '../base/errors.ts';
-import { SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { SLOT_COUNT } from '../base/ids.ts';
 import type { Clock, Log, Timer } from '../host/host.ts';
 import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
 import type { Keyspace } from '../replication/protocol/keyspace.ts';
@@ -99,12 +99,8 @@ export class HeatWatch {
   /** Its own slots are those for which cluster clients ask this node. */
   #ownShares(): Pick<Heat, 'ownRequests' | 'ownSlots'> {
     const { map, traffic } = this.#parts;
-    const contactOf = map.perKind((slot) =>
-      map.contact(map.topology.keyspaces[0] as Keyspace, slot),
-    );
-    const isOwn = (slot: Slot) => contactOf(slot) === map.self;
-    let own = 0;
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) if (isOwn(slot)) own += 1;
-    return { ownRequests: traffic.shareOf(isOwn), ownSlots: own / SLOT_COUNT };
+    const keyspace = map.topology.keyspaces[0] as Keyspace;
+    const own = map.slotsWhere((slot) => map.contact(keyspace, slot) === map.self);
+    return { ownRequests: traffic.shareOf(own), ownSlots: own.size / SLOT_COUNT };
   }
 }

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Address, type ClusterId, type NodeId, SLOT_COUNT } from '../base/ids.ts';
+import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../replication/protocol/keyspace.ts';
 import { joined, planned, stepAfter } from '../topology/steps.ts';
 import { type AgreedTopology, type ClusterMember, PlacedTopology } from '../topology/topology.ts';
@@ -55,8 +56,8 @@ test('a node tells what of a plan is left, how fast it goes, and when it ends', 
 
   // After ten seconds half of the slots have arrived.
   const terms = {
-    isHandedOver: () => true,
-    isHeldUp: () => false,
+    handedOver: SlotSet.ALL,
+    heldUp: SlotSet.NONE,
     lastOf: () => 1,
     wave: SLOT_COUNT / 2,
   };

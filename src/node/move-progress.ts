@@ -3,13 +3,12 @@
 // A plan moves copies of all keyspaces. They are counted by the keyspace with the most copies,
 // whose primaries change wherever those of others do.
 
-import { SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { Clock } from '../host/host.ts';
 import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
 import type { Keyspace } from '../replication/protocol/keyspace.ts';
 import type { PreferenceTable } from '../ring/preference-list.ts';
 import type { EngineStats } from '../storage/engine.ts';
-import { ARRIVED, FILLING, type PlacedTopology } from '../topology/topology.ts';
+import { ARRIVED, areSameOwners, FILLING, type PlacedTopology } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 /** Slots on their way to other nodes. */
@@ -80,7 +79,7 @@ export class MoveProgress {
     const { topology } = this.#map;
     const owners = topology.placement.moving?.owners;
     if (owners === undefined) this.#plan = undefined;
-    else if (this.#plan?.owners.every((owner, slot) => owner === owners[slot]) !== true) {
+    else if (this.#plan === undefined || !areSameOwners(this.#plan.owners, owners)) {
       const moves = movesIn(topology);
       const [slotsThen, copiesThen] = [slotsLeftOf(moves), copiesLeftOf(moves)];
       this.#plan = { owners, sinceMs: this.#clock.monotonicMs(), slotsThen, copiesThen };
@@ -126,9 +125,7 @@ export class MoveProgress {
   get slotBytes(): number | undefined {
     const { self, topology } = this.#map;
     const widest = widestOf(topology.configured);
-    const isHeld = topology.perKind((slot) => topology.holders(widest, slot).includes(self));
-    let held = 0;
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) if (isHeld(slot)) held += 1;
+    const held = topology.heldBy(widest, self).size;
     if (held === 0) return undefined;
     const { liveBytes, memoryBytes, valueLiveBytes } = this.#engine.stats();
     return (liveBytes + memoryBytes + valueLiveBytes) / held;
@@ -137,7 +134,7 @@ export class MoveProgress {
 
 /** Slots that move alike, from the same nodes to the same ones. */
 interface Move {
-  slots: number;
+  readonly slots: number;
   readonly stage: number;
   /** The nodes that get a copy and have none yet. */
   readonly newcomers: readonly MemberIndex[];
@@ -170,16 +167,14 @@ function movesIn(topology: PlacedTopology): Move[] {
   const [now, next] = tablesOf(topology);
   if (now === undefined || next === undefined) return [];
   const moves: Move[] = [];
-  const moveOf = topology.perKind((slot) => {
+  for (const { fromSlot: slot, toSlot } of topology.spans) {
     const [before, after] = [now.primaries(slot), next.primaries(slot)];
     const newcomers = after.filter((member) => !before.includes(member));
     const stage = topology.stageOf(slot);
     const holdingUp = stage < ARRIVED ? topology.holdingUp(slot) : [];
-    const move = { slots: 0, stage, newcomers, holdingUp };
+    const move = { slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
     if (newcomers.length > 0 || after.length < before.length) moves.push(move);
-    return move;
-  });
-  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) moveOf(slot).slots += 1;
+  }
   return moves;
 }
 

@@ -7,14 +7,13 @@
 // too many or too few of them, it makes a plan.
 
 import { messageOf } from '../base/errors.ts';
-import { SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { SlotSet } from '../base/slot-set.ts';
 import { UNKNOWN_BIRTH } from '../consensus/acceptor.ts';
 import type { Decision, Proposal } from '../consensus/proposer.ts';
 import type { Clock, Log, Timer } from '../host/host.ts';
-import { sidesOf } from '../replication/anti-entropy/hand-over.ts';
+import { slotsTakenBy } from '../replication/anti-entropy/hand-over.ts';
 import type { Answer, MemberIndex } from '../replication/protocol/cluster-view.ts';
 import type { TopologyReply, TopologyRequest } from '../replication/protocol/messages.ts';
-import { isInSlotSet } from '../ring/slot.ts';
 import {
   isBalanced,
   type Progress,
@@ -76,8 +75,6 @@ export class Steward {
   readonly #downSinceMs = new Map<MemberIndex, number>();
   /** By which topologies name this node as a voter; undefined until it was read. */
   #birth: number | undefined;
-  /** Who has to take over which slots, by the topology of which that is known. */
-  #known: { readonly topology: PlacedTopology; readonly takers: Takers } | undefined;
 
   constructor(parts: StewardParts) {
     this.#parts = parts;
@@ -289,18 +286,18 @@ export class Steward {
   #progressOf(states: ReadonlyMap<MemberIndex, TopologyReply>): Progress {
     const { map } = this.#parts;
     const { topology } = map;
-    if (this.#known?.topology !== topology) this.#known = { topology, takers: takersIn(topology) };
-    const { takers } = this.#known;
-    const hasTaken = (member: MemberIndex, slot: Slot) => {
-      const { handedOver } = states.get(member) ?? {};
-      return handedOver !== undefined && handedOver.length > 0 && isInSlotSet(handedOver, slot);
-    };
+    let open = SlotSet.NONE;
+    for (const member of map.present) {
+      const bits = states.get(member)?.handedOver;
+      const taken = bits === undefined ? SlotSet.NONE : SlotSet.ofBits(bits);
+      for (const { number } of topology.configured) {
+        if (topology.twinOf(number) !== number) continue;
+        open = open.union(slotsTakenBy(map, number, member).without(taken));
+      }
+    }
     return {
-      isHeldUp: (slot) => map.topology.holdingUp(slot).length > 0,
-      isHandedOver: (slot) => {
-        const members = takers[slot] ?? [];
-        return members.every((member) => !map.isPresent(member) || hasTaken(member, slot));
-      },
+      heldUp: topology.slotsWhere((slot) => topology.holdingUp(slot).length > 0),
+      handedOver: SlotSet.ALL.without(open),
       lastOf: (member) => {
         const { incarnation, keepsForOthers } = states.get(member) ?? {};
         return keepsForOthers === false ? incarnation : undefined;
@@ -350,27 +347,6 @@ export class Steward {
       await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
     }
   }
-}
-
-/** For each slot that moves, the members that have to take it over in any keyspace. */
-type Takers = readonly (readonly MemberIndex[])[];
-
-function takersIn(topology: PlacedTopology): Takers {
-  const takers: (readonly MemberIndex[])[] = [];
-  if (topology.placement.moving === undefined) return takers;
-  for (const { number } of topology.configured) {
-    if (topology.twinOf(number) !== number) continue;
-    const sidesAt = topology.perKind((slot) => {
-      return sidesOf(topology, topology.keyspace(number, slot), slot);
-    });
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      const { takers: here } = sidesAt(slot);
-      const known = takers[slot];
-      if (known === undefined || known === here) takers[slot] = here;
-      else takers[slot] = [...new Set([...known, ...here])];
-    }
-  }
-  return takers;
 }
 
 /**

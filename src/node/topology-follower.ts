@@ -11,7 +11,6 @@
 // steps apart.
 
 import { messageOf } from '../base/errors.ts';
-import type { Slot } from '../base/ids.ts';
 import type { Host, Timer } from '../host/host.ts';
 import type { ReplicationContext } from '../replication/context.ts';
 import { dropGivenUp } from '../replication/given-up-slots.ts';
@@ -188,13 +187,9 @@ export class TopologyFollower {
   /** Keys that a flush has removed stay so in the slots that this node gets. */
   #coverGained(before: PlacedTopology, placed: PlacedTopology): void {
     const { context, map } = this.#parts;
-    for (const { number } of context.keyspaces) {
-      if (context.watermarks.wholeOf(number).length === 0) continue;
-      const [held, holds] = [before, placed].map((each) => {
-        const keyspace = each.keyspace(number);
-        return each.perKind((slot) => each.holders(keyspace, slot).includes(map.self));
-      }) as [(slot: Slot) => boolean, (slot: Slot) => boolean];
-      context.watermarks.coverGained(number, (slot) => holds(slot) && !held(slot));
+    for (const keyspace of context.keyspaces) {
+      const gained = placed.heldBy(keyspace, map.self).without(before.heldBy(keyspace, map.self));
+      context.watermarks.coverGained(keyspace.number, gained);
     }
   }
 

@@ -28,6 +28,7 @@ import { ByteReader } from '../base/bytes.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { fanOut } from '../base/fan-out.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { SlotSet } from '../base/slot-set.ts';
 import { readVersion } from '../causality/object-format.ts';
 import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../causality/siblings.ts';
 import type { Timer } from '../host/host.ts';
@@ -250,8 +251,7 @@ export class DamageHealer {
 }
 
 /**
- * Makes this node forget slots, which must be in ascending order, one range of consecutive slots at
- * a time. It must write as a new actor since they had their last write.
+ * Makes this node forget slots. It must write as a new actor since they had their last write.
  */
 export function dropSlots(
   { dead, engine, expiring, watermarks }: ReplicationContext,
@@ -265,13 +265,8 @@ export function dropSlots(
     dead.clear({ keyspace, slot });
   }
   if (slots.length === 0) return;
-  const ranges: { keyspace: typeof keyspace; fromSlot: Slot; toSlot: Slot }[] = [];
-  for (const slot of slots) {
-    const last = ranges.at(-1);
-    if (last?.toSlot === slot - 1) last.toSlot = slot;
-    else ranges.push({ keyspace, fromSlot: slot, toSlot: slot });
-  }
-  engine.drop(...ranges);
+  const spans = SlotSet.of(slots).spans();
+  engine.drop(...spans.map((span) => ({ keyspace, ...span })));
   expiring.recount(keyspace);
 }
 

@@ -5,7 +5,8 @@
 // the present one (own-actor.ts). Copies that are kept for an absent node stay until their hints
 // are delivered.
 
-import { SLOT_COUNT, type Slot } from '../base/ids.ts';
+import type { Slot } from '../base/ids.ts';
+import { SlotSet } from '../base/slot-set.ts';
 import type { ReplicationContext } from './context.ts';
 import { dropSlots } from './damage-healer.ts';
 import type { Keyspace } from './protocol/keyspace.ts';
@@ -66,14 +67,14 @@ async function dropIn(
 
 /** Also those without a key that still have a purge watermark. */
 function givenUpIn({ engine, view, watermarks }: ReplicationContext, keyspace: Keyspace): Slot[] {
-  const slots: Slot[] = [];
-  const { number } = keyspace;
-  const isHeld = view.perKind((slot) => view.holders(keyspace, slot).includes(view.self));
-  const words = engine.digests(number)?.words;
-  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-    if (isHeld(slot)) continue;
-    const isEmpty = words === undefined || (words[2 * slot] === 0 && words[2 * slot + 1] === 0);
-    if (!isEmpty || watermarks.ownOf({ keyspace: number, slot }) !== undefined) slots.push(slot);
+  const others = SlotSet.ALL.without(view.heldBy(keyspace, view.self));
+  const slots = watermarks.ownIn(keyspace.number, others).map(({ slot }) => slot);
+  const words = engine.digests(keyspace.number)?.words;
+  if (words === undefined) return slots;
+  for (const { fromSlot, toSlot } of others.spans()) {
+    for (let slot = fromSlot; slot <= toSlot; slot++) {
+      if (words[2 * slot] !== 0 || words[2 * slot + 1] !== 0) slots.push(slot);
+    }
   }
-  return slots;
+  return [...SlotSet.of(slots)];
 }

@@ -9,6 +9,7 @@
 import { assert } from '../base/assert.ts';
 import { KvorumError } from '../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import type { SlotSet } from '../base/slot-set.ts';
 import { isLive, mergeObjects } from '../causality/siblings.ts';
 import type { ReplicationContext } from './context.ts';
 import {
@@ -85,7 +86,10 @@ export async function countKeys(
   const asked: ReturnType<typeof askEach>[] = [];
   for (const [leader, slots] of slotsByLeader(context, keyspace)) {
     if (leader === view.self) total += countOwnKeys(context, keyspace, slots);
-    else asked.push(askEach(context, [leader], { kind: 'count-keys', keyspace, slots }));
+    else {
+      const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
+      asked.push(askEach(context, [leader], request));
+    }
   }
   for (const answer of (await Promise.all(asked)).flatMap((each) => [...each.values()])) {
     if (answer.kind !== 'count') throw noCount('a node that seems alive did not answer');
@@ -118,32 +122,26 @@ function ownFigures(context: ReplicationContext, keyspace: Keyspace): OwnFigures
   const { engine, expiring, view } = context;
   const { number } = keyspace;
   if (engine.digests(number) === undefined) return undefined;
-  const slots = Buffer.alloc(SLOT_COUNT / 8);
-  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-    if (view.leader(keyspace, slot) !== view.self) continue;
-    slots[slot >> 3] = (slots[slot >> 3] as number) | (1 << (slot & 7));
-  }
+  const slots = view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self);
   const keys = countOwnKeys(context, number, slots);
   return { number, keys, expiring: expiring.expiringIn(number) };
 }
 
-/** For each node, the slots of which it is the first live primary, as one bit per slot. */
+/** For each node, the slots of which it is the first live primary. */
 function slotsByLeader(
   context: ReplicationContext,
   number: KeyspaceNumber,
-): Map<MemberIndex, Buffer> {
+): Map<MemberIndex, SlotSet> {
   const { view } = context;
   const keyspace = view.keyspace(number);
-  const led = new Map<MemberIndex, Buffer>();
-  for (let slot = 0; slot < SLOT_COUNT; slot++) {
-    const leader = view.leader(keyspace, slot as Slot);
-    if (leader === undefined) throw noCount(`no node that holds slot ${slot} is alive`);
-    let slots = led.get(leader);
-    if (slots === undefined) {
-      slots = Buffer.alloc(SLOT_COUNT / 8);
-      led.set(leader, slots);
-    }
-    slots[slot >> 3] = (slots[slot >> 3] as number) | (1 << (slot & 7));
+  const led = new Map<MemberIndex, SlotSet>();
+  const ledBy = (member?: MemberIndex) =>
+    view.slotsWhere((slot) => view.leader(keyspace, slot) === member);
+  const [unled] = ledBy(undefined);
+  if (unled !== undefined) throw noCount(`no node that holds slot ${unled} is alive`);
+  for (let member = 0; member < view.memberCount; member++) {
+    const slots = ledBy(member);
+    if (slots.size > 0) led.set(member, slots);
   }
   return led;
 }

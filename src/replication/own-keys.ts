@@ -6,7 +6,8 @@
 
 import { ByteReader } from '../base/bytes.ts';
 import { crc32 } from '../base/checksum.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import type { KeyspaceNumber } from '../base/ids.ts';
+import type { SlotSet } from '../base/slot-set.ts';
 import { readVersion } from '../causality/object-format.ts';
 import type { ObjectVersion } from '../causality/siblings.ts';
 import type { Clock } from '../host/host.ts';
@@ -31,7 +32,8 @@ export async function listOwnKeys(
 ): Promise<Listing> {
   const listing = await listEntries(context, request);
   const toSlot = listing.next?.slot ?? request.toSlot;
-  const isRebuilding = context.rebuild.isAnyRebuilding(request.keyspace, request.from.slot, toSlot);
+  const listed = { fromSlot: request.from.slot, toSlot };
+  const isRebuilding = context.rebuild.slotsIn(request.keyspace).within(listed).size > 0;
   return isRebuilding ? { ...listing, isRebuilding } : listing;
 }
 
@@ -148,16 +150,16 @@ function isSame(a: KeyPosition, b: KeyPosition | undefined): boolean {
   return b !== undefined && a.slot === b.slot && a.hash === b.hash;
 }
 
-/** Number of live keys in the slots whose bits are set: bit s % 8 of byte s / 8 for slot s. */
+/** Number of live keys in these slots. */
 export function countOwnKeys(
   { engine, expiring }: ReplicationContext,
   keyspace: KeyspaceNumber,
-  slots: Buffer,
+  slots: SlotSet,
 ): number {
+  if (engine.digests(keyspace) === undefined) return 0;
   let sum = -expiring.expiredIn(keyspace, slots);
-  for (let slot = 0; slot < SLOT_COUNT; slot++) {
-    const isAsked = ((slots[slot >> 3] as number) >> (slot & 7)) & 1;
-    if (isAsked === 1) sum += engine.countOf(keyspace, slot as Slot);
+  for (const { fromSlot, toSlot } of slots.spans()) {
+    for (let slot = fromSlot; slot <= toSlot; slot++) sum += engine.countOf(keyspace, slot);
   }
   return Math.max(0, sum);
 }

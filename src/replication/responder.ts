@@ -3,11 +3,10 @@
 
 import { ByteReader } from '../base/bytes.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
-import { SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../base/maybe-promise.ts';
+import { SlotSet } from '../base/slot-set.ts';
 import { encodeObject, readVersion } from '../causality/object-format.ts';
 import { EMPTY_OBJECT, type ObjectVersion, type StoredObject } from '../causality/siblings.ts';
-import { isInSlotSet } from '../ring/slot.ts';
 import { transactionBytes, valueBytesOf } from './admission.ts';
 import type { Comparison } from './anti-entropy/comparison.ts';
 import { copiesFor } from './anti-entropy/slot-copier.ts';
@@ -26,7 +25,6 @@ import type {
   RemoteWriteOutcome,
   Reply,
   Request,
-  SlotWatermark,
   StoreRequest,
   TopologyRequest,
   Watermarks,
@@ -170,7 +168,7 @@ export class Responder {
         return admission.run('scan', 0, () => {
           return {
             kind: 'count',
-            count: countOwnKeys(this.#context, request.keyspace, request.slots),
+            count: countOwnKeys(this.#context, request.keyspace, SlotSet.ofBits(request.slots)),
           };
         });
     }
@@ -236,15 +234,9 @@ export function watermarksIn(
   { rebuild, watermarks }: ReplicationContext,
   { keyspace, slots }: WatermarksRequest,
 ): Watermarks {
-  const found: SlotWatermark[] = [];
-  const rebuilding: Slot[] = [];
-  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-    if (!isInSlotSet(slots, slot)) continue;
-    const at = { keyspace, slot };
-    const watermark = watermarks.ownOf(at);
-    if (watermark !== undefined) found.push({ slot, watermark });
-    if (rebuild.isRebuilding(at)) rebuilding.push(slot);
-  }
+  const asked = SlotSet.ofBits(slots);
+  const found = watermarks.ownIn(keyspace, asked);
+  const rebuilding = [...rebuild.slotsIn(keyspace).intersection(asked)];
   const whole = watermarks.wholeOf(keyspace);
   return { kind: 'watermarks', whole, watermarks: found, rebuilding };
 }

@@ -2,6 +2,7 @@
 // away others and not that one (topology/relief.ts). It costs each request one addition.
 
 import { SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { SlotSet } from '../base/slot-set.ts';
 
 export class SlotTraffic {
   readonly #counts = new Uint32Array(SLOT_COUNT);
@@ -19,20 +20,23 @@ export class SlotTraffic {
 
   /** The slots with more than `share` of all requests, the hottest first. */
   above(share: number): Slot[] {
-    const least = share * this.#counts.reduce((sum, count) => sum + count, 0);
+    const least = share * this.#sumOf(SlotSet.ALL);
     const hot = [...this.#counts.keys()].filter((slot) => (this.#counts[slot] as number) > least);
     return hot.sort((a, b) => this.#at(b) - this.#at(a)) as Slot[];
   }
 
   /** Which share of all requests was for these slots; 1 if there were none. */
-  shareOf(isMeant: (slot: Slot) => boolean): number {
-    let [all, meant] = [0, 0];
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      const count = this.#at(slot);
-      all += count;
-      if (count > 0 && isMeant(slot)) meant += count;
+  shareOf(slots: SlotSet): number {
+    const all = this.#sumOf(SlotSet.ALL);
+    return all === 0 ? 1 : this.#sumOf(slots) / all;
+  }
+
+  #sumOf(slots: SlotSet): number {
+    let sum = 0;
+    for (const { fromSlot, toSlot } of slots.spans()) {
+      for (let slot = fromSlot; slot <= toSlot; slot++) sum += this.#at(slot);
     }
-    return all === 0 ? 1 : meant / all;
+    return sum;
   }
 
   #at(slot: number): number {

@@ -11,7 +11,7 @@
 
 import { SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { ReplicaRule, type Replication } from './replica-rule.ts';
-import { checkRing, type Ring } from './ring.ts';
+import { checkRing, ownersIn, type Ring } from './ring.ts';
 import { RunList } from './run-list.ts';
 
 /** Most fallbacks of a slot. Only if all of their hosts are down too does a write find none. */
@@ -29,12 +29,12 @@ export class PreferenceTable {
   /** The distinct lists of all slots. */
   readonly lists: readonly PreferenceList[];
   /** By slot, the place of its list among these. */
-  readonly listOf: Uint16Array;
+  readonly #listOf: Uint16Array;
 
   constructor(n: number, lists: readonly PreferenceList[], listOf: Uint16Array) {
     this.n = n;
     this.lists = lists;
-    this.listOf = listOf;
+    this.#listOf = listOf;
   }
 
   /** The first is the owner of the slot, unless its data center holds no replicas. */
@@ -48,14 +48,14 @@ export class PreferenceTable {
   }
 
   #list(slot: Slot): PreferenceList {
-    return this.lists[this.listOf[slot] as number] as PreferenceList;
+    return this.lists[this.#listOf[slot] as number] as PreferenceList;
   }
 }
 
 /** Throws PLACEMENT_IMPOSSIBLE if the ring is invalid or a data center has too few hosts. */
 export function preferenceLists(ring: Ring, replication: Replication): PreferenceTable {
   checkRing(ring);
-  const owning = new Set(ring.owners);
+  const owning = ownersIn(ring.owners);
   const rule = new ReplicaRule(ring.members, replication, (index) => owning.has(index));
   const runs = new RunList(ring.owners);
   const lists: PreferenceList[] = [];

@@ -9,6 +9,7 @@
 
 import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { evenSpans } from '../base/slot-set.ts';
 
 export interface Member {
   readonly id: NodeId;
@@ -45,22 +46,21 @@ export interface Move {
 }
 
 /** All runs in the order of slots. Runs end at slot 16383, as clients expect. */
-export function runsOf(ring: Ring): Run[] {
-  const runs: Run[] = [];
-  for (let first = 0; first < SLOT_COUNT; ) {
-    const owner = ring.owners[first] as number;
-    let last = first;
-    while (last + 1 < SLOT_COUNT && ring.owners[last + 1] === owner) last++;
-    runs.push({ first: first as Slot, last: last as Slot, owner });
-    first = last + 1;
-  }
-  return runs;
+export function runsOf({ owners }: Pick<Ring, 'owners'>): Run[] {
+  return evenSpans(owners).map(({ fromSlot, toSlot }) => {
+    return { first: fromSlot, last: toSlot, owner: owners[fromSlot] as number };
+  });
+}
+
+/** The members that own slots, in the order of their first ones. */
+export function ownersIn(owners: Uint16Array): Set<number> {
+  return new Set(runsOf({ owners }).map(({ owner }) => owner));
 }
 
 /** The number of slots that each member owns, in the order of `members`. */
-export function slotsOwned(ring: Ring): Uint32Array {
+export function slotsOwned(ring: Omit<Ring, 'epoch'>): Uint32Array {
   const owned = new Uint32Array(ring.members.length);
-  for (const owner of ring.owners) owned[owner] = (owned[owner] as number) + 1;
+  for (const { first, last, owner } of runsOf(ring)) (owned[owner] as number) += last + 1 - first;
   return owned;
 }
 
@@ -85,15 +85,15 @@ export function movesBetween(before: Ring, after: Ring): Move[] {
 
 /** Throws PLACEMENT_IMPOSSIBLE if a slot has no owner or the owners cannot form a ring. */
 export function checkRing(ring: Ring): void {
-  const owning = new Set(ring.owners);
+  const owning = ownersIn(ring.owners);
   checkMembers(ring.members.filter((_, index) => owning.has(index)));
   if (ring.owners.length !== SLOT_COUNT) {
     throw impossible(`the ring has ${ring.owners.length} slots instead of ${SLOT_COUNT}`);
   }
-  const stray = ring.owners.findIndex((owner) => owner >= ring.members.length);
-  if (stray >= 0) {
-    const owner = ring.owners[stray];
-    throw impossible(`slot ${stray} belongs to member ${owner} of ${ring.members.length}`);
+  const stray = runsOf(ring).find(({ owner }) => owner >= ring.members.length);
+  if (stray !== undefined) {
+    const { first, owner } = stray;
+    throw impossible(`slot ${first} belongs to member ${owner} of ${ring.members.length}`);
   }
 }
 

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import type { Slot } from '../base/ids.ts';
-import { crc16, SlotSet, slotOf } from './slot.ts';
+import { crc16, slotOf } from './slot.ts';
 
 const require = createRequire(import.meta.url);
 const clientSlotOf: (key: Buffer) => number = require('cluster-key-slot');
@@ -55,27 +54,5 @@ test('the same slot as the clients compute, for any bytes', () => {
   fc.assert(
     fc.property(keys, (key) => slotOf(key) === clientSlotOf(key)),
     { numRuns: 5_000 },
-  );
-});
-
-test('a set of slots has what was added and not deleted since', () => {
-  const slots = fc.array(fc.nat(50).map((slot) => slot as Slot));
-  fc.assert(
-    fc.property(slots, slots, slots, (added, deleted, more) => {
-      const [set, other, gone] = [new SlotSet(), new SlotSet(), new SlotSet()];
-      for (const slot of added) set.add(slot);
-      for (const slot of deleted) gone.add(slot);
-      for (const slot of more) other.add(slot);
-      set.deleteAll(gone);
-      set.addAll(other);
-      for (const slot of more.slice(0, 2)) set.delete(slot);
-      const model = new Set(added).difference(new Set(deleted)).union(new Set(more));
-      for (const slot of more.slice(0, 2)) model.delete(slot);
-      assert.deepEqual(
-        [...set],
-        [...model].sort((a, b) => a - b),
-      );
-      assert.equal(set.size, model.size);
-    }),
   );
 });

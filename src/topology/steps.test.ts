@@ -8,6 +8,7 @@ import {
   SLOT_COUNT,
   type Slot,
 } from '../base/ids.ts';
+import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../replication/protocol/keyspace.ts';
 import {
   cancelled,
@@ -60,7 +61,7 @@ function slotsIn(stage: number, { placement }: AgreedTopology): number {
 /** All topologies until the slots rest, if each slot is handed over as soon as it fills. */
 function way(progress: Partial<Progress>): AgreedTopology[] {
   const all = {
-    ...{ isHandedOver: () => true, isHeldUp: () => false, lastOf: () => 1, wave: SLOT_COUNT },
+    ...{ handedOver: SlotSet.ALL, heldUp: SlotSet.NONE, lastOf: () => 1, wave: SLOT_COUNT },
     ...progress,
   };
   const found = [joining()];
@@ -211,7 +212,7 @@ test('a topology that takes over what the one before has computed is the same', 
   }
 });
 
-test('what a pass finds for one slot holds for all slots of its kind', () => {
+test('what holds for the first slot of a span holds for all of them', () => {
   const pair = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'pair', n: 2, r: 1, w: 2 };
   const keyspaces = [DEFAULT_KEYSPACE, pair];
   for (const each of way({ wave: SLOT_COUNT / 4 })) {
@@ -224,10 +225,11 @@ test('what a pass finds for one slot holds for all slots of its kind', () => {
       });
       return JSON.stringify([placed.stageOf(slot), sides]);
     };
-    const found = placed.perKind(describe);
-    const slots = Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot);
-    const said = slots.map(found);
-    ok(asked < 500, `${asked} kinds`);
+    const slots = [...SlotSet.ALL];
+    const said = placed.spans.flatMap(({ fromSlot, toSlot }) => {
+      return new Array<string>(toSlot + 1 - fromSlot).fill(describe(fromSlot));
+    });
+    ok(asked < 500, `${asked} spans`);
     deepEqual(said, slots.map(describe));
   }
 });
@@ -245,9 +247,13 @@ test('with much data they move in waves, and the first ones arrive early', () =>
 test('slots go on, and others begin, when half of those that fill are handed over', () => {
   const wave = 1_000;
   let handedOver = 0;
-  const isHandedOver = (slot: Slot) => slot < handedOver;
   const step = (topology: AgreedTopology) =>
-    stepAfter(topology, { isHandedOver, isHeldUp: () => false, lastOf: () => 1, wave });
+    stepAfter(topology, {
+      handedOver: SlotSet.ALL.first(handedOver),
+      heldUp: SlotSet.NONE,
+      lastOf: () => 1,
+      wave,
+    });
   const filling = step(joining()) as AgreedTopology;
   equal(slotsIn(FILLING, filling), wave);
   equal(step(filling), undefined);

@@ -10,12 +10,13 @@
 
 import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
-import { type NodeId, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { type NodeId, SLOT_COUNT } from '../base/ids.ts';
+import { evenSpans, SlotSet } from '../base/slot-set.ts';
 import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
 import { quotaRanges } from '../ring/quota.ts';
 import { rebalance } from '../ring/rebalance.ts';
 import type { Replication } from '../ring/replica-rule.ts';
-import type { Ring } from '../ring/ring.ts';
+import { ownersIn, type Ring, slotsOwned } from '../ring/ring.ts';
 import {
   type Addresses,
   type AgreedTopology,
@@ -33,10 +34,10 @@ import {
 
 /** What the nodes say of a move. */
 export interface Progress {
-  /** Whether all next primaries of the slot have taken over what its old ones had. */
-  isHandedOver(slot: Slot): boolean;
-  /** Whether a member that is away holds the slot, or is to have it. */
-  isHeldUp(slot: Slot): boolean;
+  /** Slots whose next primaries have all taken over what the old ones had. */
+  readonly handedOver: SlotSet;
+  /** Slots that a member who is away holds, or is to have. */
+  readonly heldUp: SlotSet;
   /**
    * The incarnation under which the node writes, which has no slots any more; undefined while it
    * keeps any copies.
@@ -72,37 +73,33 @@ export function stepAfter(
 ): AgreedTopology | undefined {
   const { moving } = topology.placement;
   if (moving === undefined) return withoutEmptied(topology, progress);
-  if (moving.stages.every((stage) => stage === ARRIVED)) {
+  if (slotsAt(moving.stages, ARRIVED).size === SLOT_COUNT) {
     return next(topology, { placement: { owners: moving.owners } });
   }
   const stages = moving.stages.slice();
   for (const stage of [FILLING, SWITCHING]) {
-    const all = slotsAt(moving.stages, stage, progress);
-    const ready = all.filter((slot) => progress.isHandedOver(slot));
-    if (ready.length >= all.length / 2) for (const slot of ready) stages[slot] = stage + 1;
+    const all = slotsAt(moving.stages, stage).without(progress.heldUp);
+    const ready = all.intersection(progress.handedOver);
+    if (ready.size >= all.size / 2) setStage(stages, ready, stage + 1);
   }
   beginToFill(stages, progress);
-  if (stages.every((stage, slot) => stage === moving.stages[slot])) return undefined;
+  if (Buffer.compare(stages, moving.stages) === 0) return undefined;
   return next(topology, { placement: { ...topology.placement, moving: { ...moving, stages } } });
 }
 
 /** Begins with the next slots if there is room for half a wave. */
-function beginToFill(stages: Uint8Array, progress: Progress): void {
-  const { wave } = progress;
-  const room = wave - slotsAt(stages, FILLING, progress).length;
+function beginToFill(stages: Uint8Array, { heldUp, wave }: Progress): void {
+  const room = wave - slotsAt(stages, FILLING).without(heldUp).size;
   if (room < wave / 2) return;
-  for (const slot of slotsAt(stages, RESTING, progress).slice(0, room)) {
-    stages[slot] = FILLING;
-  }
+  setStage(stages, slotsAt(stages, RESTING).without(heldUp).first(room), FILLING);
 }
 
-/** The steward asks for them twice a second, while requests of clients wait. */
-function slotsAt(stages: Uint8Array, stage: number, { isHeldUp }: Progress): Slot[] {
-  const slots: Slot[] = [];
-  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-    if (stages[slot] === stage && !isHeldUp(slot)) slots.push(slot);
-  }
-  return slots;
+function slotsAt(stages: Uint8Array, stage: number): SlotSet {
+  return SlotSet.ofSpans(evenSpans(stages).filter(({ fromSlot }) => stages[fromSlot] === stage));
+}
+
+function setStage(stages: Uint8Array, slots: SlotSet, stage: number): void {
+  for (const { fromSlot, toSlot } of slots.spans()) stages.fill(stage, fromSlot, toSlot + 1);
 }
 
 /**
@@ -118,7 +115,7 @@ export function withAway(topology: AgreedTopology, away: ReadonlySet<MemberIndex
 }
 
 function withoutEmptied(topology: AgreedTopology, progress: Progress): AgreedTopology | undefined {
-  const owning = new Set(topology.placement.owners);
+  const owning = ownersIn(topology.placement.owners);
   const members = topology.members.map((member, index) => {
     if (member.membership !== 'leaving' || owning.has(index)) return member;
     const lastIncarnation = progress.lastOf(index);
@@ -131,8 +128,7 @@ function withoutEmptied(topology: AgreedTopology, progress: Progress): AgreedTop
 
 /** Whether each member has about the slots that its capacity earns, and nobody else has any. */
 export function isBalanced({ members, placement }: AgreedTopology): boolean {
-  const owned = new Uint32Array(members.length);
-  for (const owner of placement.owners) owned[owner] = (owned[owner] as number) + 1;
+  const owned = slotsOwned({ members, owners: placement.owners });
   const staying = members.filter(isStaying);
   const quotas = quotaRanges(staying.map(weighed));
   return members.every((member, index) => {
@@ -151,7 +147,7 @@ const PLANS_MAX = 4;
  */
 export function planned(topology: AgreedTopology, copies: Replication): AgreedTopology {
   const { members, placement, epoch } = topology;
-  const owning = [...new Set(placement.owners)].sort((a, b) => a - b);
+  const owning = [...ownersIn(placement.owners)].sort((a, b) => a - b);
   const stages = new Uint8Array(SLOT_COUNT);
   const inherited = withHeir(topology, owning);
   if (inherited !== undefined && isBalanced({ ...topology, placement: { owners: inherited } })) {

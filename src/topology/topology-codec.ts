@@ -11,6 +11,7 @@
 import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
 import { asClusterId, asNodeId, SLOT_COUNT } from '../base/ids.ts';
+import { evenSpans } from '../base/slot-set.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import {
   type AgreedTopology,
@@ -164,15 +165,10 @@ function wholeNumber(value: unknown, what: string): number {
   throw badBytes(`${what} is no whole number`);
 }
 
-function runsIn(values: ArrayLike<number>): number[] {
-  const runs: number[] = [];
-  for (let from = 0; from < values.length; ) {
-    let to = from;
-    while (to < values.length && values[to] === values[from]) to += 1;
-    runs.push(values[from] as number, to - from);
-    from = to;
-  }
-  return runs;
+function runsIn(values: Uint8Array | Uint16Array): number[] {
+  return evenSpans(values).flatMap(({ fromSlot, toSlot }) => {
+    return [values[fromSlot] as number, toSlot + 1 - fromSlot];
+  });
 }
 
 function slotsIn(json: Json, field: string, isValid: (value: number) => boolean): Uint16Array {

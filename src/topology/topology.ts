@@ -29,6 +29,7 @@ import {
   SLOT_COUNT,
   type Slot,
 } from '../base/ids.ts';
+import { evenSpans, SlotSet, type SlotSpan } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { MemberIndex, OtherSide } from '../replication/protocol/cluster-view.ts';
 import { cappedTo, type Keyspace, keyspaceNumbered } from '../replication/protocol/keyspace.ts';
@@ -40,7 +41,7 @@ import {
   preferenceLists,
 } from '../ring/preference-list.ts';
 import type { Replication } from '../ring/replica-rule.ts';
-import type { Member } from '../ring/ring.ts';
+import { type Member, ownersIn } from '../ring/ring.ts';
 import { copiesOf, type KeyspaceCopies } from './keyspace-copies.ts';
 
 /**
@@ -159,15 +160,16 @@ export class PlacedTopology implements AgreedTopology {
   readonly slotHolders: readonly MemberIndex[];
   /** Number of slots owned by each member, whether it is alive or not. */
   readonly slotCounts: readonly number[];
+  /** All slots, in spans with the same stage and the same owners on both sides of a move. */
+  readonly spans: readonly SlotSpan[];
   readonly #layout: Layout;
   readonly #next: Layout | undefined;
   readonly #stages: Uint8Array | undefined;
   /** See ledSince(). */
   readonly #ledSince: Uint32Array | undefined;
-  /** See holdingUp(). */
-  readonly #heldUp: (slot: Slot) => Members;
-  /** By slot; found when it is asked for. See perKind(). */
-  #kinds: Uint16Array | undefined;
+  readonly #away: Members;
+  /** See heldBy(); by keyspace, then by member. Twins share their list. */
+  readonly #held: SlotSet[][] = [];
   /** Slots with the same primaries on both sides share the array of their holders. */
   readonly #holders = new Map<Members, Map<Members, Members>>();
 
@@ -201,20 +203,18 @@ export class PlacedTopology implements AgreedTopology {
     this.#layout = layoutOf(owners);
     this.#next = moving && layoutOf(moving.owners);
     this.#stages = moving?.stages;
+    this.spans = moving ? evenSpans(owners, moving.owners, moving.stages) : evenSpans(owners);
     this.#ledSince = moving && this.#sinceWhen(before);
-    const away = [...this.members.keys()].filter((member) => this.isAway(member));
-    const isNobody = away.length === 0 || this.#next === undefined;
-    this.#heldUp = isNobody ? () => NOBODY : this.perKind((slot) => this.#awaited(away, slot));
+    this.#away = [...this.members.keys()].filter((member) => this.isAway(member));
     this.keyspaces = this.#layout.keyspaces;
     this.voters =
       topology.voters ?? votersAmong(this.members).map((member) => ({ member, birth: 0 }));
-    const slotHolders = new Set(owners);
+    const slotHolders = ownersIn(owners);
     const slotCounts = this.members.map(() => 0);
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const hasMoved = moving !== undefined && (moving.stages[slot] as number) >= SWITCHING;
-      const owner = (hasMoved ? moving : this.placement).owners[slot] as number;
-      slotCounts[owner] = (slotCounts[owner] as number) + 1;
-      if (moving !== undefined) slotHolders.add(moving.owners[slot] as number);
+    for (const { fromSlot, toSlot } of this.spans) {
+      const owner = this.#readLayout(fromSlot).owners[fromSlot] as number;
+      slotCounts[owner] = (slotCounts[owner] as number) + toSlot + 1 - fromSlot;
+      if (moving !== undefined) slotHolders.add(moving.owners[fromSlot] as number);
     }
     this.slotHolders = [...slotHolders];
     this.slotCounts = slotCounts;
@@ -254,9 +254,13 @@ export class PlacedTopology implements AgreedTopology {
   #sinceWhen(before: PlacedTopology | undefined): Uint32Array {
     const since = new Uint32Array(SLOT_COUNT).fill(this.epoch);
     if (before === undefined) return since;
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      const isSame = before.#readLayout(slot) === this.#readLayout(slot);
-      if (isSame) since[slot] = before.ledSince(slot);
+    for (const layout of this.layouts) {
+      const readBy = (each: PlacedTopology) =>
+        each.slotsWhere((slot) => each.#readLayout(slot) === layout);
+      for (const { fromSlot, toSlot } of readBy(before).intersection(readBy(this)).spans()) {
+        if (before.#ledSince === undefined) since.fill(0, fromSlot, toSlot + 1);
+        else since.set(before.#ledSince.subarray(fromSlot, toSlot + 1), fromSlot);
+      }
     }
     return since;
   }
@@ -269,16 +273,12 @@ export class PlacedTopology implements AgreedTopology {
 
   /** Members that are away, and without which the slot cannot go on to its next primaries. */
   holdingUp(slot: Slot): readonly MemberIndex[] {
-    return this.#heldUp(slot);
-  }
-
-  /** Those of these members that are on a side of the slot which differs from the other one. */
-  #awaited(away: Members, slot: Slot): Members {
+    if (this.#away.length === 0 || this.#next === undefined) return NOBODY;
     const involved = this.configured.flatMap((keyspace) => {
       const sides = this.layouts.map((layout) => layout.tableOf(keyspace).primaries(slot));
       return new Set(sides.map(String)).size === 1 ? [] : sides.flat();
     });
-    return away.filter((member) => involved.includes(member));
+    return this.#away.filter((member) => involved.includes(member));
   }
 
   /** The other side of a move: the keyspace as limited there, and its primaries of the slot. */
@@ -318,16 +318,17 @@ export class PlacedTopology implements AgreedTopology {
     return twin?.number ?? number;
   }
 
-  /** As ClusterView.perKind(). */
-  perKind<T>(find: (slot: Slot) => T): (slot: Slot) => T {
-    this.#kinds ??= kindsOf(this.layouts, this.#stages);
-    const kinds = this.#kinds;
-    const found: T[] = [];
-    return (slot) => {
-      const kind = kinds[slot] as number;
-      found[kind] ??= find(slot);
-      return found[kind];
-    };
+  /** As ClusterView.slotsWhere(). */
+  slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet {
+    return SlotSet.ofSpans(this.spans.filter(({ fromSlot }) => isMeant(fromSlot)));
+  }
+
+  /** The slots among whose holders the member is. */
+  heldBy(keyspace: Keyspace, member: MemberIndex): SlotSet {
+    const { number } = keyspace;
+    const held = (this.#held[number] ??= this.#held[this.twinOf(number)] ??= []);
+    held[member] ??= this.slotsWhere((slot) => this.holders(keyspace, slot).includes(member));
+    return held[member];
   }
 
   /** By which slots are served at the moment: one, or two while slots move. */
@@ -367,7 +368,7 @@ export class Layout {
   ) {
     this.owners = owners;
     this.#configured = keyspaces;
-    for (const index of [...new Set(owners)].sort((a, b) => a - b)) {
+    for (const index of [...ownersIn(owners)].sort((a, b) => a - b)) {
       const member = members[index];
       if (member !== undefined) this.#owning.set(index, member);
     }
@@ -390,9 +391,7 @@ export class Layout {
     owners: Uint16Array,
     keyspaces: readonly Keyspace[],
   ): boolean {
-    if (keyspaces !== this.#configured || Buffer.compare(bytesOf(owners), bytesOf(this.owners))) {
-      return false;
-    }
+    if (keyspaces !== this.#configured || !areSameOwners(owners, this.owners)) return false;
     return [...this.#owning].every(([index, member]) => isSamePlace(members[index], member));
   }
 
@@ -423,22 +422,8 @@ export class Layout {
   }
 }
 
-/** Slots of a kind have the same lists in all keyspaces, on both sides, and the same stage. */
-function kindsOf(layouts: readonly Layout[], stages?: Uint8Array): Uint16Array {
-  const tables = new Set(
-    layouts.flatMap((layout) => layout.keyspaces.map((k) => layout.tableOf(k))),
-  );
-  let kinds = Uint16Array.from(stages ?? new Uint8Array(SLOT_COUNT));
-  for (const { listOf } of tables) {
-    const known = new Map<number, number>();
-    kinds = kinds.map((kind, slot) => {
-      const name = kind * SLOT_COUNT + (listOf[slot] as number);
-      const finer = known.get(name) ?? known.size;
-      known.set(name, finer);
-      return finer;
-    });
-  }
-  return kinds;
+export function areSameOwners(one: Uint16Array, other: Uint16Array): boolean {
+  return Buffer.compare(bytesOf(one), bytesOf(other)) === 0;
 }
 
 function bytesOf({ buffer, byteOffset, byteLength }: Uint16Array): Uint8Array {

@@ -157,7 +157,9 @@ export class AntiEntropy {
       if (this.#comparison.handOver.needsMemberIn(keyspace, member)) return true;
       return engine.digests(keyspace.number) !== undefined;
     });
-    return used.filter((keyspace) => this.#comparison.sharing.with(member, keyspace).count > 0);
+    return used.filter(
+      (keyspace) => this.#comparison.sharing.with(member, keyspace).slots.size > 0,
+    );
   }
 
   /** Number of slots that differed; undefined if the comparison was incomplete. */

@@ -10,8 +10,8 @@
 
 import { assert } from '../../base/assert.ts';
 import { fanOut } from '../../base/fan-out.ts';
-import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { slotSetOf } from '../../ring/slot.ts';
+import type { Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import type { ReplicationContext } from '../context.ts';
 import { answerOf } from '../protocol/cluster-view.ts';
 import {
@@ -132,7 +132,6 @@ export class Comparison {
 
   /** Call this when the topology has changed. */
   follow(): void {
-    this.sharing.forget();
     this.syncTimes.forget();
     this.#ignoredDigests.clear();
     this.handOver.follow();
@@ -196,11 +195,8 @@ export class Comparison {
     const { peers, rebuild, requestMs, terms } = this.#context;
     const { isLinearizable, number } = keyspace;
     if (!isLinearizable || !rebuild.needsMemberIn(keyspace, member)) return true;
-    const open: Slot[] = [];
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (rebuild.isRebuilding({ keyspace: number, slot })) open.push(slot);
-    }
-    const request = { kind: 'read-terms', keyspace: number, slots: slotSetOf(open) } as const;
+    const slots = rebuild.slotsIn(number).toBits();
+    const request = { kind: 'read-terms', keyspace: number, slots } as const;
     const answer = await answerOf(peers, member, request, requestMs);
     if (answer.kind !== 'promises') return false;
     const taken = answer.terms.map(({ slot, term }) => {
@@ -217,7 +213,7 @@ export class Comparison {
     const first = await this.#differing(compared, [ROOT]);
     if (first === 'not-there') return NOT_THERE;
     if (first === undefined) return undefined;
-    const slots = this.sharing.with(member, keyspace).countIn(fromSlot, toSlot);
+    const slots = this.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
     onSlots?.({ slots: slots - first.size, keys: 0, bytes: 0 });
     if (first.size === 0) return IN_SYNC;
     await new Promise<void>((resolve) => clock.after(CONFIRM_MS, resolve));
@@ -243,10 +239,10 @@ export class Comparison {
   ): Promise<ReadonlySet<Slot>> {
     const { peers, rebuild, requestMs } = this.#context;
     const slots = differing.map(([slot]) => slot);
-    const complete = slots.filter((slot) => !rebuild.isRebuilding({ keyspace, slot }));
+    const complete = SlotSet.of(slots).without(rebuild.slotsIn(keyspace));
     // A node of an earlier release copies nothing as a whole.
-    if (complete.length === 0 || peers.takesDecrees(member) !== true) return NO_SLOTS;
-    const request = { kind: 'read-watermarks', keyspace, slots: slotSetOf(complete) } as const;
+    if (complete.size === 0 || peers.takesDecrees(member) !== true) return NO_SLOTS;
+    const request = { kind: 'read-watermarks', keyspace, slots: complete.toBits() } as const;
     const answer = await answerOf(peers, member, request, requestMs);
     return answer.kind === 'watermarks' ? new Set(answer.rebuilding) : NO_SLOTS;
   }

@@ -12,42 +12,24 @@
 //
 // What is known here is lost with the process; the comparisons are then made once more.
 
-import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { SlotSet, slotSetOf } from '../../ring/slot.ts';
 import type { ReplicationContext } from '../context.ts';
 import { answerOf, type ClusterView, type MemberIndex } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Watermarks } from '../protocol/messages.ts';
 import type { ComparedSlots } from './shared-slots.ts';
 
-/** By slot: whether this node is to take it over, and at which stage. */
-type Slots = Uint8Array;
-
-const NOT = 0;
-const WHILE_FILLING = 1;
-const WHILE_SWITCHING = 2;
-
-/** The slots of one keyspace that this node is to take over. */
-interface Expected {
-  /** As of the latest topology. */
-  slots: Slots;
+/** The slots of one keyspace that this node is to take over by a topology. */
+interface Due {
+  readonly filling: SlotSet;
+  readonly switching: SlotSet;
   /** Those that are still to be handed over, by old primary. */
   readonly owed: Map<MemberIndex, SlotSet>;
 }
 
-/** What a topology changes for this node. */
-interface Turn {
-  readonly slots: Slots;
-  /** Slots that it is to take over from others than before, or no more. */
-  readonly changed: SlotSet;
-  /** Those that it is to take over, by old primary. */
-  readonly owed: ReadonlyMap<MemberIndex, SlotSet>;
-}
-
 const NO_BYTES = Buffer.alloc(0);
-const NO_SLOTS: Slots = new Uint8Array(SLOT_COUNT);
-const WHOLE_RING = [ALL_SLOTS.fromSlot, ALL_SLOTS.toSlot] as const;
 
 /** Who has to take a slot over, and from whom: each taker from all givers. */
 interface Sides {
@@ -79,9 +61,22 @@ export function sidesOf(
     : { takers: reading, givers: others };
 }
 
+/** The slots that the member has to take over, from `giver` or from anybody. */
+export function slotsTakenBy(
+  view: ClusterView,
+  keyspace: KeyspaceNumber,
+  member: MemberIndex,
+  giver?: MemberIndex,
+): SlotSet {
+  return view.slotsWhere((slot) => {
+    const { givers, takers } = sidesOf(view, view.keyspace(keyspace, slot), slot);
+    return takers.includes(member) && (giver === undefined || givers.includes(giver));
+  });
+}
+
 export class HandOver {
   readonly #context: ReplicationContext;
-  readonly #expected = new Map<KeyspaceNumber, Expected>();
+  readonly #expected = new Map<KeyspaceNumber, Due>();
   /** Comparisons that begin before this monotonic time do not count. */
   #countsFromMs = Number.POSITIVE_INFINITY;
   /** Names who had left for good, and who was away, when the topology last changed. */
@@ -108,42 +103,22 @@ export class HandOver {
     if (absent !== this.#absent) this.#expected.clear();
     this.#absent = absent;
     // Most keyspaces have the same holders, and all requests wait while this is found out.
-    const known = new Map<KeyspaceNumber, { before: Slots; turn: Turn }>();
+    const twins: Due[] = [];
     for (const { number } of keyspaces) {
-      const expected = this.#expected.get(number) ?? { slots: NO_SLOTS, owed: new Map() };
-      this.#expected.set(number, expected);
-      const before = expected.slots;
-      const twin = view.twinOf(number);
-      const same = known.get(twin);
-      const turn = same?.before === before ? same.turn : this.#turnOf(number, before);
-      known.set(twin, { before, turn });
-      for (const owed of expected.owed.values()) owed.deleteAll(turn.changed);
-      for (const [member, slots] of turn.owed) slotsOf(expected.owed, member).addAll(slots);
-      expected.slots = turn.slots;
+      const due = (twins[view.twinOf(number)] ??= this.#dueIn(number));
+      this.#expected.set(number, stillDue(due, this.#expected.get(number)));
     }
   }
 
-  /** What becomes of the slots that this node was to take over. */
-  #turnOf(number: KeyspaceNumber, before: Slots): Turn {
+  #dueIn(keyspace: KeyspaceNumber): Due {
     const { view } = this.#context;
-    const slots = new Uint8Array(SLOT_COUNT);
-    const changed = new SlotSet();
+    const slots = slotsTakenBy(view, keyspace, view.self);
+    const filling = slots.intersection(view.slotsWhere((slot) => view.isFilling(slot)));
     const owed = new Map<MemberIndex, SlotSet>();
-    const partAt = view.perKind((slot) => {
-      const { takers, givers } = sidesOf(view, view.keyspace(number, slot), slot);
-      if (!takers.includes(view.self)) return { stage: NOT, lists: [] };
-      const others = givers.filter((member) => member !== view.self);
-      const stage = view.isFilling(slot) ? WHILE_FILLING : WHILE_SWITCHING;
-      return { stage, lists: others.map((member) => slotsOf(owed, member)) };
-    });
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      const { stage, lists } = partAt(slot);
-      slots[slot] = stage;
-      if (stage === before[slot]) continue;
-      changed.add(slot);
-      for (const list of lists) list.add(slot);
+    for (let giver = 0; giver < view.memberCount && slots.size > 0; giver++) {
+      if (giver !== view.self) owed.set(giver, slotsTakenBy(view, keyspace, view.self, giver));
     }
-    return { slots, changed, owed };
+    return { filling, switching: slots.without(filling), owed };
   }
 
   /** Call this when all nodes that hold slots have taken the topology. */
@@ -176,21 +151,14 @@ export class HandOver {
    */
   handedOver(): Buffer {
     const { rebuild, view } = this.#context;
-    const handed = new SlotSet();
-    for (const slots of new Set([...this.#expected.values()].map((each) => each.slots))) {
-      for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++)
-        if (slots[slot] !== NOT) handed.add(slot);
+    let [due, open] = [SlotSet.NONE, SlotSet.NONE];
+    for (const [keyspace, { filling, owed, switching }] of this.#expected) {
+      const slots = filling.union(switching);
+      due = due.union(slots);
+      open = open.union(slots.intersection(rebuild.slotsIn(keyspace)));
+      for (const [member, of] of owed) if (view.isPresent(member)) open = open.union(of);
     }
-    if (handed.size === 0) return NO_BYTES;
-    for (const [keyspace, { owed, slots }] of this.#expected) {
-      for (const [member, of] of owed) if (view.isPresent(member)) handed.deleteAll(of);
-      if (handed.size === 0) break;
-      if (!rebuild.isAnyRebuilding(keyspace, ...WHOLE_RING)) continue;
-      for (const slot of handed) {
-        if (slots[slot] !== NOT && rebuild.isRebuilding({ keyspace, slot })) handed.delete(slot);
-      }
-    }
-    return slotSetOf(handed);
+    return due.size === 0 ? NO_BYTES : due.without(open).toBits();
   }
 
   /**
@@ -205,7 +173,7 @@ export class HandOver {
     const request = {
       kind: 'read-watermarks',
       keyspace: keyspace.number,
-      slots: slotSetOf(due),
+      slots: due.toBits(),
     } as const;
     const answer = await answerOf(peers, member, request, requestMs);
     return answer.kind === 'watermarks' ? answer : undefined;
@@ -223,11 +191,8 @@ export class HandOver {
   ): Promise<void> {
     const due = this.#owedBy(member, keyspace.number);
     if (due === undefined) return;
-    const open = new Set([...lacking, ...rebuilding]);
-    const level = new SlotSet();
-    for (let slot = fromSlot; slot <= toSlot; slot++) {
-      if (due.has(slot) && !open.has(slot)) level.add(slot);
-    }
+    const open = SlotSet.of(lacking).union(SlotSet.of(rebuilding));
+    const level = due.within({ fromSlot, toSlot }).without(open);
     const { engine, replica, view, watermarks: own } = this.#context;
     const { epoch } = view;
     const raising = watermarks
@@ -244,7 +209,9 @@ export class HandOver {
     }
     await Promise.all([...raising, engine.whenDurable(engine.lastSequence())]);
     // Meanwhile the plan may have been cancelled, and the slots expected once more.
-    if (view.epoch === epoch) due.deleteAll(level);
+    if (view.epoch !== epoch) return;
+    const left = this.#owedBy(member, keyspace.number) as SlotSet;
+    this.#expected.get(keyspace.number)?.owed.set(member, left.without(level));
   }
 
   #owedBy(member: MemberIndex, keyspace: KeyspaceNumber): SlotSet | undefined {
@@ -252,8 +219,15 @@ export class HandOver {
   }
 }
 
-function slotsOf(owed: Map<MemberIndex, SlotSet>, member: MemberIndex): SlotSet {
-  const slots = owed.get(member) ?? new SlotSet();
-  owed.set(member, slots);
-  return slots;
+/** What was handed over stays so while a slot is at the same stage. */
+function stillDue(due: Due, before: Due | undefined): Due {
+  const owed = new Map(due.owed);
+  if (before === undefined) return { ...due, owed };
+  const filling = due.filling.intersection(before.filling);
+  const same = filling.union(due.switching.intersection(before.switching));
+  for (const [member, slots] of owed) {
+    const left = before.owed.get(member) ?? SlotSet.NONE;
+    owed.set(member, slots.without(same).union(left.intersection(same)));
+  }
+  return { ...due, owed };
 }

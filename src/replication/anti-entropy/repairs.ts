@@ -138,7 +138,7 @@ export class Repairs {
   }
 
   #slotsOf({ member, keyspace, fromSlot, toSlot }: Compared): number {
-    return this.#comparison.sharing.with(member, keyspace).countIn(fromSlot, toSlot);
+    return this.#comparison.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
   }
 
   #told({ begunMs, endedMs, ...progress }: Progress): Repair {

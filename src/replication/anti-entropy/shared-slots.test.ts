@@ -4,15 +4,14 @@ import fc from 'fast-check';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { ClusterView } from '../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
+import { slotsBy } from '../test-context.ts';
 import { SlotSharing, SyncTimes } from './shared-slots.ts';
 
 const LAST = SLOT_COUNT - 1;
 /** Node 0 shares all slots with node 1, and slots from 100 on with node 2 too. */
 const ONE = 1;
 const primaries = (_: unknown, slot: Slot) => (slot < 100 ? [0, 1] : [0, 1, 2]);
-const twinOf = (keyspace: number) => keyspace;
-const perKind = (find: unknown) => find;
-const VIEW = { self: 0, holders: primaries, twinOf, perKind } as unknown as ClusterView;
+const VIEW = { self: 0, epoch: 1, ...slotsBy(primaries) } as unknown as ClusterView;
 const KEYSPACES = [DEFAULT_KEYSPACE];
 
 function newTimes(): SyncTimes {

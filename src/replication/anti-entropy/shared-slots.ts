@@ -10,6 +10,7 @@
 // DeCandia et al.: "Dynamo" (SOSP 2007), section 4.7.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { SlotSet } from '../../base/slot-set.ts';
 import { CHANGES_SLOTS, type Engine } from '../../storage/engine.ts';
 import type { ClusterView, MemberIndex } from '../protocol/cluster-view.ts';
 import {
@@ -31,46 +32,20 @@ const NO_WORDS = new Int32Array(2 * SLOT_COUNT);
 
 export class SharedSlots {
   readonly #keyspace: Keyspace;
-  readonly #isShared: Uint8Array;
+  readonly slots: SlotSet;
+  /** The same, one byte for each node above the leaves. */
+  readonly #bits: Buffer;
   /** Digests of all slots, two words each. The engine owns this array and keeps it up to date. */
   #slotWords: Int32Array = NO_WORDS;
   /** Digests of the inner nodes: that of node n is at 2 n and 2 n + 1. The root has none. */
   readonly #words = new Int32Array(2 * FIRST_LEAF);
   /** The engine's change counters at the time when `#words` was computed. */
   readonly #changes = new Float64Array(SLOT_COUNT / CHANGES_SLOTS);
-  readonly count: number;
 
-  /** `twin` is that of a keyspace whose copies have the same holders. */
-  constructor(view: ClusterView, keyspace: Keyspace, member: MemberIndex, twin?: SharedSlots) {
+  constructor(keyspace: Keyspace, slots: SlotSet) {
     this.#keyspace = keyspace;
-    this.#isShared = twin === undefined ? new Uint8Array(SLOT_COUNT) : twin.#isShared;
-    this.count = twin?.count ?? this.#find(view, keyspace, member);
-  }
-
-  #find(view: ClusterView, keyspace: Keyspace, member: MemberIndex): number {
-    let count = 0;
-    const isSharedAt = view.perKind((slot) => {
-      const holders = view.holders(keyspace, slot);
-      return holders.includes(view.self) && holders.includes(member);
-    });
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (!isSharedAt(slot)) continue;
-      this.#isShared[slot] = 1;
-      count += 1;
-    }
-    return count;
-  }
-
-  has(slot: Slot): boolean {
-    return this.#isShared[slot] === 1;
-  }
-
-  /** Both ends inclusive. */
-  countIn(fromSlot: Slot, toSlot: Slot): number {
-    if (fromSlot === 0 && toSlot === SLOT_COUNT - 1) return this.count;
-    let count = 0;
-    for (let slot = fromSlot; slot <= toSlot; slot++) count += this.#isShared[slot] as number;
-    return count;
+    this.slots = slots;
+    this.#bits = slots.toBits();
   }
 
   /** Brings the inner nodes up to date with the engine. */
@@ -86,7 +61,7 @@ export class SharedSlots {
         if (changes === this.#changes[node - FIRST_OF_64]) continue;
         this.#changes[node - FIRST_OF_64] = changes;
         const first = firstChildOf(node);
-        for (let child = first; child < first + FAN_OUT; child++) this.#recompute(child);
+        for (let child = first; child < first + FAN_OUT; child++) this.#sumSlots(child);
         this.#recompute(node);
         hasChanged = true;
       }
@@ -106,6 +81,21 @@ export class SharedSlots {
     return { node, digests };
   }
 
+  /** Computes a node whose children are leaves. */
+  #sumSlots(node: TreeNode): void {
+    const first = slotOfLeaf(firstChildOf(node));
+    const words = this.#slotWords;
+    let high = 0;
+    let low = 0;
+    for (let bits = this.#bits[first >> 3] as number, at = 2 * first; bits !== 0; bits >>= 1) {
+      const mask = -(bits & 1);
+      high ^= (words[at++] as number) & mask;
+      low ^= (words[at++] as number) & mask;
+    }
+    this.#words[2 * node] = high;
+    this.#words[2 * node + 1] = low;
+  }
+
   #recompute(node: TreeNode): void {
     const first = firstChildOf(node);
     let high = 0;
@@ -122,34 +112,28 @@ export class SharedSlots {
   #word(node: TreeNode, half: 0 | 1): number {
     if (!isLeaf(node)) return this.#words[2 * node + half] as number;
     const slot = slotOfLeaf(node);
-    return this.#isShared[slot] === 0 ? 0 : (this.#slotWords[2 * slot + half] as number);
+    return this.slots.has(slot) ? (this.#slotWords[2 * slot + half] as number) : 0;
   }
 }
 
 /** The slots that this node shares with each other member, by keyspace. */
 export class SlotSharing {
   readonly #view: ClusterView;
-  readonly #shared = new Map<string, SharedSlots>();
+  readonly #shared = new Map<string, { readonly epoch: number; readonly tree: SharedSlots }>();
 
   constructor(view: ClusterView) {
     this.#view = view;
   }
 
-  /** Call this when the topology has changed. */
-  forget(): void {
-    this.#shared.clear();
-  }
-
   with(member: MemberIndex, keyspace: Keyspace): SharedSlots {
+    const view = this.#view;
     const name = nameOf(keyspace, member);
     const known = this.#shared.get(name);
-    if (known !== undefined) return known;
-    const view = this.#view;
-    const twin = view.twinOf(keyspace.number);
-    const same = twin === keyspace.number ? undefined : this.with(member, view.keyspace(twin));
-    const shared = new SharedSlots(view, keyspace, member, same);
-    this.#shared.set(name, shared);
-    return shared;
+    if (known !== undefined && known.epoch === view.epoch) return known.tree;
+    const slots = view.heldBy(keyspace, view.self).intersection(view.heldBy(keyspace, member));
+    const tree = known?.tree.slots.equals(slots) ? known.tree : new SharedSlots(keyspace, slots);
+    this.#shared.set(name, { epoch: view.epoch, tree });
+    return tree;
   }
 }
 
@@ -211,9 +195,8 @@ export class SyncTimes {
       this.#times.set(nameOf(keyspace, member), { commonMs: atMs, exceptions: new Map(kept) });
       return;
     }
-    const shared = this.#sharing.with(member, keyspace);
-    for (let slot = fromSlot; slot <= toSlot; slot++) {
-      if (shared.has(slot) && !except.has(slot)) exceptions.set(slot, atMs);
+    for (const slot of this.#sharing.with(member, keyspace).slots.within(compared)) {
+      if (!except.has(slot)) exceptions.set(slot, atMs);
     }
   }
 
@@ -221,9 +204,9 @@ export class SyncTimes {
   oldestMs(keyspaces: readonly Keyspace[], member: MemberIndex): number {
     let oldest = Number.POSITIVE_INFINITY;
     for (const keyspace of keyspaces) {
-      const { count } = this.#sharing.with(member, keyspace);
+      const { slots } = this.#sharing.with(member, keyspace);
       const { commonMs, exceptions } = this.#timesOf(keyspace, member);
-      if (exceptions.size < count) oldest = Math.min(oldest, commonMs);
+      if (exceptions.size < slots.size) oldest = Math.min(oldest, commonMs);
       for (const ms of exceptions.values()) oldest = Math.min(oldest, ms);
     }
     return oldest === Number.POSITIVE_INFINITY ? 0 : oldest;

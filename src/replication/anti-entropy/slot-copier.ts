@@ -8,8 +8,8 @@
 // clients, and at most so many bytes a second as the operator allows.
 
 import { hasCode } from '../../base/errors.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { slotSetOf } from '../../ring/slot.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { SlotSet, type SlotSpan } from '../../base/slot-set.ts';
 import { KeySpan, type ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../context.ts';
 import { BatchItems, ItemReader } from '../protocol/batch-items.ts';
@@ -36,8 +36,6 @@ const REFUSALS_MAX = 20;
 /** Time limit of an answer, as a multiple of that of a request: it may have to read the disk. */
 const PATIENCE = 3;
 
-/** Consecutive slots that are copied from the same node. The next ones come from another. */
-const STRIPE_SLOTS = 256;
 /** About as many keys are asked for at once: an answer of small values is full then. */
 const KEYS_TOGETHER = 4_096;
 
@@ -94,23 +92,27 @@ export class SlotCopier {
   }
 
   /** The slots that are being rebuilt, by the member from which they are to be copied. */
-  #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, Slot[]> {
+  #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, SlotSet> {
     const { peers, rebuild, view } = this.#context;
     const isAble = (member: MemberIndex) => {
       return member !== view.self && view.isAlive(member) && peers.takesDecrees(member) === true;
     };
-    const ableAt = view.perKind((slot) => {
-      return view.primaries(view.keyspace(number, slot), slot).filter(isAble);
+    const sources = new Map<MemberIndex, SlotSet>();
+    let left = rebuild.slotsIn(number);
+    if (left.size === 0) return sources;
+    const able = Array.from({ length: view.memberCount }, (_, member) => member).filter(isAble);
+    const served = able.map((member) => {
+      return view.slotsWhere((slot) => {
+        return view.primaries(view.keyspace(number, slot), slot).includes(member);
+      });
     });
-    const sources = new Map<MemberIndex, Slot[]>();
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (!rebuild.isRebuilding({ keyspace: number, slot })) continue;
-      const able = ableAt(slot);
-      const member = able[Math.floor(slot / STRIPE_SLOTS) % able.length];
-      if (member === undefined) continue;
-      const slots = sources.get(member) ?? [];
-      sources.set(member, slots);
-      slots.push(slot);
+    // Each takes an equal share if it can. Then anybody takes what is left.
+    for (const share of [Math.ceil(left.size / able.length), left.size]) {
+      for (const [at, member] of able.entries()) {
+        const slots = left.intersection(served[at] as SlotSet).first(share);
+        if (slots.size > 0) sources.set(member, slots.union(sources.get(member) ?? SlotSet.NONE));
+        left = left.without(slots);
+      }
     }
     return sources;
   }
@@ -119,15 +121,15 @@ export class SlotCopier {
   async #ordersFor(
     keyspace: KeyspaceNumber,
     member: MemberIndex,
-    slots: readonly Slot[],
+    slots: SlotSet,
   ): Promise<Order[]> {
     const { engine, peers, requestMs } = this.#context;
-    const request = { kind: 'count-keys', keyspace, slots: slotSetOf(slots) } as const;
+    const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
     const answer = await answerOf(peers, member, request, requestMs);
     if (answer.kind !== 'count' || answer.count === 0) return [];
-    const keysEach = answer.count / slots.length;
+    const keysEach = answer.count / slots.size;
     const slotsEach = Math.max(1, Math.floor(KEYS_TOGETHER / keysEach));
-    return runsOf(slots, slotsEach).flatMap(([fromSlot, toSlot]) => {
+    return piecesOf(slots, slotsEach).flatMap(({ fromSlot, toSlot }) => {
       let own = 0;
       for (let slot = fromSlot; slot <= toSlot; slot++) own += engine.countOf(keyspace, slot);
       const isFilled = own >= (keysEach * (toSlot - fromSlot + 1)) / 2;
@@ -142,10 +144,7 @@ export class SlotCopier {
   #isWanted({ keyspace, member, fromSlot, toSlot }: Order): boolean {
     const { rebuild, view } = this.#context;
     if (this.#isClosed || !view.isAlive(member)) return false;
-    for (let slot = fromSlot; slot <= toSlot; slot++) {
-      if (!rebuild.isRebuilding({ keyspace, slot })) return false;
-    }
-    return true;
+    return rebuild.slotsIn(keyspace).within({ fromSlot, toSlot }).size === toSlot + 1 - fromSlot;
   }
 
   /** Never rejects. */
@@ -235,15 +234,16 @@ export class SlotCopier {
   }
 }
 
-/** Splits ascending slots into runs of consecutive ones, each of at most `slotsMax`. */
-function runsOf(slots: readonly Slot[], slotsMax: number): (readonly [Slot, Slot])[] {
-  const runs: [Slot, Slot][] = [];
-  for (const slot of slots) {
-    const run = runs.at(-1);
-    if (run !== undefined && run[1] === slot - 1 && slot - run[0] < slotsMax) run[1] = slot;
-    else runs.push([slot, slot]);
+/** Splits slots into spans of at most `slotsMax`. */
+function piecesOf(slots: SlotSet, slotsMax: number): SlotSpan[] {
+  const pieces: SlotSpan[] = [];
+  for (const span of slots.spans()) {
+    for (let from: number = span.fromSlot; from <= span.toSlot; from += slotsMax) {
+      const toSlot = Math.min(from + slotsMax - 1, span.toSlot) as Slot;
+      pieces.push({ fromSlot: from as Slot, toSlot });
+    }
   }
-  return runs;
+  return pieces;
 }
 
 /** Answers `copy-slots`. Rejects as Engine.scan. */

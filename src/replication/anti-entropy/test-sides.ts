@@ -4,6 +4,7 @@
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { NodeId } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import type { Clock } from '../../host/host.ts';
 import type { Engine } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../context.ts';
@@ -20,7 +21,7 @@ import { PurgeWatermarks } from '../replica/purge-watermarks.ts';
 import { RebuildState } from '../replica/rebuild-state.ts';
 import { Replica } from '../replica/replica.ts';
 import { objectReply, refusal, watermarksIn } from '../responder.ts';
-import { testContext } from '../test-context.ts';
+import { slotsBy, testContext } from '../test-context.ts';
 import { Comparison } from './comparison.ts';
 import { copiesFor } from './slot-copier.ts';
 
@@ -125,7 +126,7 @@ export class Side {
       case 'count-keys':
         return {
           kind: 'count',
-          count: countOwnKeys(this.context, request.keyspace, request.slots),
+          count: countOwnKeys(this.context, request.keyspace, SlotSet.ofBits(request.slots)),
         };
       case 'read-watermarks':
         return watermarksIn(this.context, request);
@@ -149,7 +150,7 @@ export class Side {
 
 function viewOf(self: MemberIndex, clock: Clock): ClusterView {
   return {
-    ...{ self, epoch: 1, memberCount: 2, holders: () => [0, 1], otherSide: () => undefined },
+    ...{ self, epoch: 1, memberCount: 2, otherSide: () => undefined },
     ...{
       isFilling: () => false,
       ledSince: () => 1,
@@ -162,7 +163,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     refuseOverruled: () => {},
     keyspace: () => KEYSPACE,
     twinOf: (number) => number,
-    perKind: (find) => find,
+    ...slotsBy(() => [0, 1]),
     primaries: () => [0, 1],
     fallbacks: () => [],
     isAlive: () => true,

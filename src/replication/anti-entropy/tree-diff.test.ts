@@ -2,9 +2,9 @@ import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { CHANGES_SLOTS, type DigestTable, type Engine } from '../../storage/engine.ts';
-import type { ClusterView } from '../protocol/cluster-view.ts';
 import { digestOf, leafOf, ROOT, type TreeNode } from '../protocol/hash-tree.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import { answerTo, TURNS_MAX, treeDiffOf } from './comparison.ts';
@@ -19,10 +19,7 @@ class Side {
   readonly shared: SharedSlots;
 
   constructor(isShared: (slot: Slot) => boolean) {
-    const holders = (_: unknown, slot: Slot) => (isShared(slot) ? [0, 1] : [0, 2]);
-    const perKind = (find: unknown) => find;
-    const view = { self: 0, holders, perKind } as unknown as ClusterView;
-    this.shared = new SharedSlots(view, DEFAULT_KEYSPACE, 1);
+    this.shared = new SharedSlots(DEFAULT_KEYSPACE, SlotSet.of([...SlotSet.ALL].filter(isShared)));
   }
 
   /** Changes the digest of a slot as a write would; `number` selects the new value. */

@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { slotSetOf } from '../../ring/slot.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { type ClusterView, localFirst, type MemberIndex } from '../protocol/cluster-view.ts';
 import {
   DIGEST_BYTES,
@@ -133,7 +133,7 @@ async function askMember(
   { keyspace, fromSlot, toSlot }: SurveyedSlots,
 ): Promise<Told | undefined> {
   const count = toSlot - fromSlot + 1;
-  const slots = slotSetOf(Array.from({ length: count }, (_, i) => (fromSlot + i) as Slot));
+  const slots = SlotSet.ofSpans([{ fromSlot, toSlot }]).toBits();
   const first = Math.floor(fromSlot / SLOTS_OF_64);
   const last = Math.floor(toSlot / SLOTS_OF_64);
   const nodes = Array.from({ length: last - first + 1 }, (_, i) => {

@@ -4,10 +4,10 @@
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
-import { isInSlotSet } from '../../ring/slot.ts';
 import type { Digest, Engine, KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../context.ts';
 import { ItemReader } from '../protocol/batch-items.ts';
@@ -188,7 +188,8 @@ export class TermVoter {
 
   async #read({ keyspace, slots }: Extract<TermRequest, { kind: 'read-terms' }>): Promise<Reply> {
     const { terms } = this.#context;
-    const found = [...terms.in(keyspace)].filter(({ slot }) => isInSlotSet(slots, slot));
+    const asked = SlotSet.ofBits(slots);
+    const found = [...terms.in(keyspace)].filter(({ slot }) => asked.has(slot));
     // Others rely on what they hear of these promises.
     await Promise.all(found.map((each) => terms.promise(each, each.term)));
     return { kind: 'promises', terms: found.map(({ slot, term }) => ({ slot, term })) };

@@ -3,6 +3,7 @@
 // and Peers over the network (node/remote-peers.ts).
 
 import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
+import type { SlotSet } from '../../base/slot-set.ts';
 import type { Keyspace } from './keyspace.ts';
 import type { Reply, Request, StoreRequest } from './messages.ts';
 
@@ -41,12 +42,13 @@ export interface ClusterView {
   holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
   /** The first keyspace whose copies have the same holders in every slot. */
   twinOf(number: KeyspaceNumber): KeyspaceNumber;
+  /** The slots among whose holders the member is. */
+  heldBy(keyspace: Keyspace, member: MemberIndex): SlotSet;
   /**
-   * The same as `find`, for a pass over many slots. `find` is asked once for each kind of slots.
-   * So it may depend only on what all slots of a kind share: their members on both sides of a
-   * move, and how far they have moved.
+   * `isMeant` is asked for few slots, each of which stands for its neighbours. So it may depend
+   * only on their members on both sides of a move, and on how far they have moved.
    */
-  perKind<T>(find: (slot: Slot) => T): (slot: Slot) => T;
+  slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet;
   /** The other primaries of a slot that moves; undefined if it does not. */
   otherSide(keyspace: Keyspace, slot: Slot): OtherSide | undefined;
   /** Whether the other side of the slot is to have it next, and takes copies for that. */

@@ -2,6 +2,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, type StoredObject } from '../../causality/siblings.ts';
@@ -16,7 +17,6 @@ import { ExpiringKeys } from './expiring-keys.ts';
 const START_MS = 1_700_000_000_000;
 const KEYS = Array.from({ length: 12 }, (_, i) => Buffer.from(`key-${i}`));
 const { number: keyspace } = DEFAULT_KEYSPACE;
-const ALL = Buffer.alloc(2048, 0xff);
 
 /** Even slots are led by this node. */
 const LISTS = [
@@ -106,14 +106,14 @@ test('expiring and expired keys are counted as they are stored, also after a res
       else side.held.set(String(key), after);
       keys.note(at, before, after);
       side.nowMs += tookMs;
-      equal(keys.expiredIn(keyspace, ALL), side.expiredHere());
+      equal(keys.expiredIn(keyspace, SlotSet.ALL), side.expiredHere());
       equal(keys.expiringIn(keyspace).keys, side.figures());
     }
     const later = side.expiringKeys();
     later.expiringIn(keyspace);
     await side.settle();
     deepEqual(later.expiringIn(keyspace), keys.expiringIn(keyspace));
-    equal(later.expiredIn(keyspace, ALL), side.expiredHere());
+    equal(later.expiredIn(keyspace, SlotSet.ALL), side.expiredHere());
   });
   await fc.assert(check, { numRuns: 100 });
 });

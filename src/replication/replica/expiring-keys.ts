@@ -11,6 +11,7 @@
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { SlotSet } from '../../base/slot-set.ts';
 import { millisOf } from '../../causality/hybrid-clock.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
@@ -111,13 +112,13 @@ export class ExpiringKeys {
     }
   }
 
-  /** Number of keys that have expired but are not yet erased, in the slots whose bits are set. */
-  expiredIn(keyspace: KeyspaceNumber, slots: Buffer): number {
+  /** Number of keys that have expired but are not yet erased, in these slots. */
+  expiredIn(keyspace: KeyspaceNumber, slots: SlotSet): number {
     this.#countLater(0);
     const nowMs = this.#context.view.wallMs();
     let expired = 0;
     for (const { slot, byMoment } of this.#groups[keyspace]?.values() ?? []) {
-      if ((((slots[slot >> 3] as number) >> (slot & 7)) & 1) === 0) continue;
+      if (!slots.has(slot)) continue;
       for (const [moment, count] of byMoment) if (moment <= nowMs) expired += count;
     }
     return Math.max(0, expired);

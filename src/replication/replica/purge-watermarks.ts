@@ -22,6 +22,7 @@
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import {
@@ -41,7 +42,7 @@ import {
   writeVector,
 } from '../../causality/version-vector.ts';
 import type { Engine, EngineKey, Entry, Put, Removal } from '../../storage/engine.ts';
-import type { SlotAt } from '../protocol/messages.ts';
+import type { SlotAt, SlotWatermark } from '../protocol/messages.ts';
 
 /**
  * The watermarks of this node, in memory for reads of absent keys, and in the engine. A watermark
@@ -56,7 +57,7 @@ export class PurgeWatermarks {
   /** By keyspace, then by slot: the object that an absent key stands for. */
   readonly #objects: (StoredObject | undefined)[][] = [];
   /** The watermarks of slots and of keyspaces as written to the engine, durable or not. */
-  readonly #slotWatermarks: (VersionVector | undefined)[][] = [];
+  readonly #slotWatermarks: (Map<Slot, VersionVector> | undefined)[] = [];
   readonly #keyspaceWatermarks: (VersionVector | undefined)[] = [];
   /** Those of keyspaces that are durable. */
   readonly #inEffect: (VersionVector | undefined)[] = [];
@@ -77,7 +78,21 @@ export class PurgeWatermarks {
 
   /** What rounds have set for the slot, durable or not; undefined if none has. */
   ownOf({ keyspace, slot }: SlotAt): VersionVector | undefined {
-    return this.#slotWatermarks[keyspace]?.[slot];
+    return this.#slotWatermarks[keyspace]?.get(slot);
+  }
+
+  /** The same for those of these slots that have any, ascending. */
+  ownIn(keyspace: KeyspaceNumber, slots: SlotSet): SlotWatermark[] {
+    const known = this.#slotsOf(keyspace);
+    const fewer = slots.size < known.size ? [...slots] : [...known.keys()].sort((a, b) => a - b);
+    return fewer.flatMap((slot) => {
+      const watermark = known.get(slot);
+      return watermark !== undefined && slots.has(slot) ? [{ slot, watermark }] : [];
+    });
+  }
+
+  #slotsOf(keyspace: KeyspaceNumber): Map<Slot, VersionVector> {
+    return (this.#slotWatermarks[keyspace] ??= new Map());
   }
 
   /** What flushes have set for all slots of the keyspace, durable or not. */
@@ -87,7 +102,7 @@ export class PurgeWatermarks {
 
   /** Loads a watermark that the engine has from before the start. */
   load(at: SlotAt, watermark: VersionVector): void {
-    put(this.#slotWatermarks, at, watermark);
+    this.#slotsOf(at.keyspace).set(at.slot, watermark);
     this.#cover(at, watermark);
   }
 
@@ -102,14 +117,14 @@ export class PurgeWatermarks {
    * later time. Rejects as Engine.write.
    */
   async raise(at: SlotAt, by: VersionVector, time: HybridTime): Promise<void> {
-    const before = this.#slotWatermarks[at.keyspace]?.[at.slot];
+    const before = this.#slotWatermarks[at.keyspace]?.get(at.slot);
     const watermark = mergeVectors(before ?? EMPTY_VECTOR, by);
     const change = watermarkPut(at, watermark, before === undefined);
     const { durable } = this.#engine.write([change], time, 'drop');
-    put(this.#slotWatermarks, at, watermark);
+    this.#slotsOf(at.keyspace).set(at.slot, watermark);
     await durable;
     // Meanwhile the watermark may have been lowered, or raised again.
-    if (this.#slotWatermarks[at.keyspace]?.[at.slot] === watermark) this.#cover(at, watermark);
+    if (this.#slotWatermarks[at.keyspace]?.get(at.slot) === watermark) this.#cover(at, watermark);
   }
 
   /** The same for all slots of a keyspace. */
@@ -128,17 +143,17 @@ export class PurgeWatermarks {
   }
 
   /** Call this for slots that this node has got: what flushes have set holds for them too. */
-  coverGained(keyspace: KeyspaceNumber, isGained: (slot: Slot) => boolean): void {
+  coverGained(keyspace: KeyspaceNumber, gained: SlotSet): void {
     const watermark = this.#inEffect[keyspace];
-    if (watermark !== undefined) this.#coverKeyspace(keyspace, watermark, isGained);
+    if (watermark !== undefined) this.#coverKeyspace(keyspace, watermark, gained);
   }
 
   /** Lowers the watermark of a slot whose data was dropped to what flushes have set. */
   lower(at: SlotAt): void {
     const { keyspace, slot } = at;
-    if (this.#slotWatermarks[keyspace]?.[slot] === undefined) return;
+    if (this.#slotWatermarks[keyspace]?.get(slot) === undefined) return;
     this.#engine.write([watermarkRemoval(at)], 0, 'upkeep');
-    put(this.#slotWatermarks, at, undefined);
+    this.#slotsOf(keyspace).delete(slot);
     put(this.#objects, at, undefined);
     const whole = this.#keyspaceWatermarks[keyspace];
     if (whole !== undefined) this.#cover(at, partOf(whole, this.#dotCreatorsOf(at)));
@@ -147,12 +162,11 @@ export class PurgeWatermarks {
   /** The records of all watermarks, for writing them anew. */
   records(): Put[] {
     const puts: Put[] = [];
-    for (const [number, watermarks] of this.#slotWatermarks.entries()) {
+    for (const number of this.#slotWatermarks.keys()) {
       const keyspace = number as KeyspaceNumber;
-      watermarks?.forEach((watermark, slot) => {
-        if (watermark !== undefined)
-          puts.push(watermarkPut({ keyspace, slot: slot as Slot }, watermark, true));
-      });
+      for (const { slot, watermark } of this.ownIn(keyspace, SlotSet.ALL)) {
+        puts.push(watermarkPut({ keyspace, slot }, watermark, true));
+      }
     }
     for (const [keyspace, watermark] of this.#keyspaceWatermarks.entries()) {
       if (watermark === undefined) continue;
@@ -161,15 +175,10 @@ export class PurgeWatermarks {
     return puts;
   }
 
-  #coverKeyspace(
-    keyspace: KeyspaceNumber,
-    watermark: VersionVector,
-    isMeant: (slot: Slot) => boolean = () => true,
-  ): void {
+  #coverKeyspace(keyspace: KeyspaceNumber, watermark: VersionVector, slots = SlotSet.ALL): void {
     this.#inEffect[keyspace] = watermark;
     const parts = new Map<readonly number[], VersionVector>();
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (!isMeant(slot)) continue;
+    for (const slot of slots) {
       const creators = this.#dotCreatorsOf({ keyspace, slot });
       if (creators.length === 0) continue;
       let part = parts.get(creators);

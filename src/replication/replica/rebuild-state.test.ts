@@ -3,10 +3,11 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { hasCode } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import type { Change, Engine, EngineKey, Put } from '../../storage/engine.ts';
 import type { ClusterView } from '../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
-import { testContext } from '../test-context.ts';
+import { slotsBy, testContext } from '../test-context.ts';
 import { RebuildState, readRebuilt, rebuiltPut } from './rebuild-state.ts';
 
 const LAST = (SLOT_COUNT - 1) as Slot;
@@ -22,22 +23,10 @@ const VIEW = {
   epoch: 2,
   self: 0,
   isPresent: () => true,
-  holders: primaries,
+  ...slotsBy(primaries),
   keyspace: () => DEFAULT_KEYSPACE,
-  twinOf: (each: KeyspaceNumber) => each,
+  memberCount: 4,
 } as unknown as ClusterView;
-
-/** As PlacedTopology does it, with the kinds of slots as they are when it is asked. */
-function perKindOf(holders: Holders): ClusterView['perKind'] {
-  return (find) => {
-    const found = new Map<string, ReturnType<typeof find>>();
-    return (slot) => {
-      const kind = `${holders(DEFAULT_KEYSPACE, slot)}`;
-      if (!found.has(kind)) found.set(kind, find(slot));
-      return found.get(kind) as ReturnType<typeof find>;
-    };
-  };
-}
 
 const REQUEST_MS = 3_000;
 
@@ -61,7 +50,7 @@ class Disk {
     const clock = { monotonicMs: () => this.nowMs };
     const holders: Holders = (keyspace, slot) => this.holders(keyspace, slot);
     const startedTogether = () => this.isNewCluster;
-    const view = { ...VIEW, holders, startedTogether, perKind: perKindOf(holders) };
+    const view = { ...VIEW, startedTogether, ...slotsBy(holders) };
     const book = new RebuildState(testContext({ engine, clock, view, requestMs: REQUEST_MS }));
     await book.load();
     this.nowMs += REQUEST_MS;
@@ -179,7 +168,7 @@ test('with other holders, what is new here is rebuilt, and the rest goes on', as
         [2, 0, 3, 1],
       ][(slot + shift) % 3] as number[];
     disk.holders = later;
-    book.follow({ ...VIEW, epoch, holders: primaries, perKind: perKindOf(primaries) });
+    book.follow({ epoch, ...slotsBy(primaries) });
     disk.nowMs += REQUEST_MS;
     const awaited = waiting.map((missing, at) => {
       const [was, is] = [primaries(0, at as Slot), later(DEFAULT_KEYSPACE, at as Slot)];
@@ -233,12 +222,11 @@ test('a comparison does not count if it began before the last old request ended'
 const KEYSPACE = 1 as KeyspaceNumber;
 
 test('complete slots are stored as in docs/disk-format.md', () => {
-  const full = new Set<number>([1, 16_383]);
-  const { key, value } = rebuiltPut(KEYSPACE, (slot) => full.has(slot), true);
+  const full = SlotSet.of([1, 16_383] as Slot[]);
+  const { key, value } = rebuiltPut(KEYSPACE, full, true);
   equal(key.toString('hex'), '0301');
   equal(value.toString('hex'), `02${'00'.repeat(2_046)}80`);
-  const slots = Array.from({ length: 16_384 }, (_, slot) => slot as Slot);
-  deepEqual(slots.filter(readRebuilt(value)), [1, 16_383]);
+  deepEqual([...readRebuilt(value)], [1, 16_383]);
 });
 
 test('other bytes are BAD_BYTES', () => {

@@ -19,6 +19,7 @@
 import { ByteReader } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import { decodeObject, encodeObject, readVersion } from '../../causality/object-format.ts';
 import {
@@ -33,7 +34,6 @@ import {
   isAheadOf,
   type VersionVector,
 } from '../../causality/version-vector.ts';
-import { slotSetOf } from '../../ring/slot.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../context.ts';
 import { leadersOf, type Ranking } from '../linearizable/reign.ts';
@@ -120,7 +120,7 @@ export class PurgeRound {
    */
   async #term(at: SlotAt): Promise<number | undefined> {
     if (!this.#task.keyspace.isLinearizable) return 0;
-    const slots = slotSetOf([at.slot]);
+    const slots = SlotSet.of([at.slot]).toBits();
     const request = { kind: 'read-terms', keyspace: at.keyspace, slots } as const;
     const answers = await this.#all(this.#task.primaries, 'promises', request);
     const [first, ...others] = answers?.map(({ terms: [told] }) => told?.term ?? 0) ?? [];

@@ -6,7 +6,6 @@
 import { messageOf } from '../../base/errors.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
-import type { EngineStats } from '../../storage/engine.ts';
 import type { BaseContext, ReplicationContext } from '../context.ts';
 import { TermBook } from '../linearizable/term-book.ts';
 import { fallbackCoordinators, type MemberIndex } from '../protocol/cluster-view.ts';
@@ -111,9 +110,10 @@ export class TombstoneCollector {
     const { admission, clock, engine } = this.#context;
     const fromMs = clock.monotonicMs();
     this.#say(fromMs);
-    this.#isFull = engine.condition().state === 'disk-full';
+    const { dataBytes, state } = engine.condition();
+    this.#isFull = state === 'disk-full';
     const mayLead = this.#isFull || !admission.isBusy;
-    const most = roundsAtOnce(engine.stats());
+    const most = roundsAtOnce(dataBytes);
     const isDone = mayLead && (await this.#lead(this.#isFull ? most : Math.ceil(most / CALM_PART)));
     const pauseMs = this.#isFull ? 0 : (clock.monotonicMs() - fromMs) * PAUSE_FACTOR;
     this.#later(isDone ? Math.min(pauseMs, PAUSE_RESTS_MAX * this.#rounds.restMs) : this.#idleMs);
@@ -207,8 +207,8 @@ function inDiskOrder(slots: Iterable<DeadSlot>): DeadSlot[] {
   });
 }
 
-function roundsAtOnce({ tableBytes, valueLiveBytes }: EngineStats): number {
-  const slotBytes = (tableBytes + valueLiveBytes) / SLOT_COUNT;
+function roundsAtOnce(dataBytes: number): number {
+  const slotBytes = dataBytes / SLOT_COUNT;
   return Math.max(ROUNDS_MIN, Math.min(ROUNDS_MAX, Math.floor(ROUNDS_BYTES / slotBytes)));
 }
 
@@ -245,16 +245,20 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
 /** The result is empty for keyspaces that have been removed from the configuration. */
 function dotCreatorsOf({ view, keyspaces }: BaseContext): DotCreatorsOf {
   const known = new Map<string, readonly number[]>();
+  let everybody = NOBODY;
   return ({ keyspace, slot }: SlotAt) => {
     const configured = keyspaces.find(({ number }) => number === keyspace);
     if (configured === undefined) return NOBODY;
     const holders = view.holders(configured, slot);
     if (!holders.includes(view.self)) return NOBODY;
     // After slots have moved, former primaries may have created dots too.
-    const members =
-      view.epoch > 1
-        ? Array.from({ length: view.memberCount }, (_, member) => member)
-        : [...holders, ...fallbackCoordinators(view, configured, slot)];
+    if (view.epoch > 1) {
+      if (everybody.length < view.memberCount) {
+        everybody = Array.from({ length: view.memberCount }, (_, each) => view.nodeNumber(each));
+      }
+      return everybody;
+    }
+    const members = [...holders, ...fallbackCoordinators(view, configured, slot)];
     const name = members.join();
     const numbers = known.get(name) ?? members.map((member) => view.nodeNumber(member));
     known.set(name, numbers);

@@ -1,0 +1,180 @@
+// A set of slots, kept as its ranges. What nodes hold, move or rebuild consists of some dozen
+// ranges, so an operation on such sets takes microseconds. A pass over 16,384 slots takes a
+// millisecond in code that seldom runs, and all requests wait for it.
+
+import { SLOT_COUNT, type Slot } from './ids.ts';
+
+/** Both ends inclusive. */
+export interface SlotSpan {
+  readonly fromSlot: Slot;
+  readonly toSlot: Slot;
+}
+
+/** Immutable. */
+export class SlotSet implements Iterable<Slot> {
+  static readonly NONE = new SlotSet([]);
+  static readonly ALL = new SlotSet([0, SLOT_COUNT]);
+
+  readonly size: number = 0;
+  /** Strictly ascending: the first slot of a range, the one after its last, and so on. */
+  readonly #borders: readonly number[];
+
+  private constructor(borders: readonly number[]) {
+    this.#borders = borders;
+    for (let at = 0; at < borders.length; at += 2) {
+      this.size += (borders[at + 1] as number) - (borders[at] as number);
+    }
+  }
+
+  /** The slots may come in any order. */
+  static of(slots: Iterable<Slot>): SlotSet {
+    const borders: number[] = [];
+    for (const slot of Uint16Array.from(slots).sort()) append(borders, slot, slot + 1);
+    return new SlotSet(borders);
+  }
+
+  /** The spans must ascend. */
+  static ofSpans(spans: readonly SlotSpan[]): SlotSet {
+    const borders: number[] = [];
+    for (const { fromSlot, toSlot } of spans) append(borders, fromSlot, toSlot + 1);
+    return new SlotSet(borders);
+  }
+
+  /** Reads what toBits() has written. Bytes that are missing count as 0. */
+  static ofBits(bits: Buffer): SlotSet {
+    const borders: number[] = [];
+    let before = 0;
+    for (let at = 0; at < bits.length; at++) {
+      const byte = bits[at] as number;
+      if (byte === 0xff * before) continue;
+      for (let bit = 0; bit < 8; bit++) {
+        if (((byte >> bit) & 1) === before) continue;
+        borders.push(8 * at + bit);
+        before ^= 1;
+      }
+    }
+    if (before === 1) borders.push(8 * bits.length);
+    return new SlotSet(borders);
+  }
+
+  /** 2,048 bytes: slot s is bit s % 8 of byte s / 8. */
+  toBits(): Buffer {
+    const bits = Buffer.alloc(SLOT_COUNT / 8);
+    for (const { fromSlot, toSlot } of this.spans()) {
+      const first = fromSlot >> 3;
+      const last = toSlot >> 3;
+      (bits[first] as number) |= 0xff << (fromSlot & 7);
+      if (last > first) bits.fill(0xff, first + 1, last + 1);
+      (bits[last] as number) &= 0xff >> (7 - (toSlot & 7));
+    }
+    return bits;
+  }
+
+  has(slot: Slot): boolean {
+    const borders = this.#borders;
+    let passed = 0;
+    for (let end = borders.length; passed < end; ) {
+      const middle = (passed + end) >>> 1;
+      if ((borders[middle] as number) <= slot) passed = middle + 1;
+      else end = middle;
+    }
+    return passed % 2 === 1;
+  }
+
+  equals(other: SlotSet): boolean {
+    return this.size === other.size && this.without(other).size === 0;
+  }
+
+  union(other: SlotSet): SlotSet {
+    if (this.size === 0 || this === other) return other;
+    return other.size === 0 ? this : this.#combined(other, (here, there) => here || there);
+  }
+
+  intersection(other: SlotSet): SlotSet {
+    if (this.size === 0 || other.size === 0) return SlotSet.NONE;
+    return this.#combined(other, (here, there) => here && there);
+  }
+
+  without(other: SlotSet): SlotSet {
+    if (this.size === 0 || other.size === 0) return this;
+    return this.#combined(other, (here, there) => here && !there);
+  }
+
+  within(span: SlotSpan): SlotSet {
+    return this.intersection(SlotSet.ofSpans([span]));
+  }
+
+  /** Its lowest slots, `count` at most. */
+  first(count: number): SlotSet {
+    const borders: number[] = [];
+    let left = count;
+    for (const { fromSlot, toSlot } of this.spans()) {
+      const length = Math.min(left, toSlot + 1 - fromSlot);
+      append(borders, fromSlot, fromSlot + length);
+      left -= length;
+    }
+    return new SlotSet(borders);
+  }
+
+  /** As few as possible, ascending. */
+  spans(): SlotSpan[] {
+    const borders = this.#borders;
+    const spans: SlotSpan[] = [];
+    for (let at = 0; at < borders.length; at += 2) {
+      const toSlot = ((borders[at + 1] as number) - 1) as Slot;
+      spans.push({ fromSlot: borders[at] as Slot, toSlot });
+    }
+    return spans;
+  }
+
+  /** Its slots, ascending. */
+  [Symbol.iterator](): Iterator<Slot> {
+    const slots: Slot[] = [];
+    for (const { fromSlot, toSlot } of this.spans()) {
+      for (let slot = fromSlot; slot <= toSlot; slot++) slots.push(slot);
+    }
+    return slots.values();
+  }
+
+  #combined(other: SlotSet, isIn: (here: boolean, there: boolean) => boolean): SlotSet {
+    const ours = this.#borders;
+    const theirs = other.#borders;
+    const borders: number[] = [];
+    for (let here = 0, there = 0; here < ours.length || there < theirs.length; ) {
+      const our = here < ours.length ? (ours[here] as number) : BEYOND;
+      const their = there < theirs.length ? (theirs[there] as number) : BEYOND;
+      if (our <= their) here++;
+      if (their <= our) there++;
+      const wasIn = borders.length % 2 === 1;
+      if (isIn(here % 2 === 1, there % 2 === 1) !== wasIn) borders.push(Math.min(our, their));
+    }
+    return new SlotSet(borders);
+  }
+}
+
+const BEYOND = SLOT_COUNT + 1;
+
+function append(borders: number[], from: number, end: number): void {
+  if (end <= from) return;
+  if (from <= (borders.at(-1) ?? -1)) borders[borders.length - 1] = end;
+  else borders.push(from, end);
+}
+
+/** The longest spans in which none of the tables, which have a value for each slot, changes. */
+export function evenSpans(...tables: readonly (Uint8Array | Uint16Array)[]): SlotSpan[] {
+  const starts = new Set([0, SLOT_COUNT]);
+  for (const table of tables) {
+    for (let slot = 0; slot < SLOT_COUNT; slot = nextChange(table, slot)) starts.add(slot);
+  }
+  const sorted = [...starts].sort((a, b) => a - b) as Slot[];
+  return sorted.slice(1).map((end, at) => {
+    return { fromSlot: sorted[at] as Slot, toSlot: (end - 1) as Slot };
+  });
+}
+
+function nextChange(table: Uint8Array | Uint16Array, from: number): number {
+  const value = table[from];
+  let slot = from + 1;
+  while (slot < SLOT_COUNT && table[slot] === value) slot++;
+  return slot;
+}
