@@ -103,9 +103,9 @@ export class Cluster {
   }
 
   async #ask(address: Address, words: ClusterRequest['words']): Promise<RespValue | Failure> {
-    let connection: Awaited<ReturnType<NodePool['connectionTo']>>;
+    let connection: RespConnection;
     try {
-      connection = await this.#pool.connectionTo(address);
+      connection = this.#pool.openTo(address) ?? (await this.#pool.connectionTo(address));
     } catch (error) {
       return failureOfConnection(error, false);
     }
@@ -234,11 +234,19 @@ export class NodePool {
   readonly #options: PoolOptions;
   readonly #onPush: (push: RespValue) => void;
   readonly #connections = new Map<Address, Promise<RespConnection>>();
+  /** Those of them that have selected the keyspace. They may have closed since. */
+  readonly #ready = new Map<Address, RespConnection>();
   #isClosed = false;
 
   constructor(options: PoolOptions, onPush: (push: RespValue) => void) {
     this.#options = options;
     this.#onPush = onPush;
+  }
+
+  /** The connection, if there is no need to wait for it. */
+  openTo(address: Address): RespConnection | undefined {
+    const connection = this.#ready.get(address);
+    return connection?.isOpen && !this.#isClosed ? connection : undefined;
   }
 
   /** Rejects with UNREACHABLE, NO_ANSWER or CLOSED, or with the node's error about the keyspace. */
@@ -284,7 +292,11 @@ export class NodePool {
     const readOnly = connection.send('READONLY');
     const notices = connection.send('CLIENT', 'MAINT_NOTIFICATIONS', 'ON');
     const [selected] = await Promise.all([selecting, readOnly, notices]);
-    if (!(selected instanceof ReplyError)) return connection;
+    if (!(selected instanceof ReplyError)) {
+      // Later, so that no request overtakes those that have waited for it.
+      setImmediate(() => this.#ready.set(address, connection));
+      return connection;
+    }
     await connection.close();
     throw failureOf(selected).error;
   }

@@ -81,18 +81,34 @@ export function parseRead(reply: RespValue): Read {
   const expiresAt = (expiries[0] as number | undefined) || undefined;
   const mergedFrom = fields.get('merged-from') as number | undefined;
   const mergeFailed = fields.get('merge-failed')?.toString();
-  const merge = { mergedFrom, mergeFailed };
-  return { value, values: values as Buffer[], expiresAt, ...merge, ...receiptIn(fields) };
+  const { nodes, fallbacks, dataCenters } = receiptIn(fields);
+  return {
+    value,
+    values: values as Buffer[],
+    expiresAt,
+    mergedFrom,
+    mergeFailed,
+    context: contextIn(fields),
+    nodes: nodes.slice(),
+    fallbacks: fallbacks.slice(),
+    dataCenters: { ...dataCenters },
+    token: fields.get('token') as number | undefined,
+  };
 }
 
 /** @internal */
 export function parseWritten(reply: RespValue): Written {
   const fields = fieldsOf(reply);
   if (fields.get('applied') !== 1) return { isApplied: false };
+  const { nodes, fallbacks, dataCenters, durability } = receiptIn(fields);
   return {
     isApplied: true,
-    ...receiptIn(fields),
-    durability: String(fields.get('durability')),
+    context: contextIn(fields),
+    nodes: nodes.slice(),
+    fallbacks: fallbacks.slice(),
+    dataCenters: { ...dataCenters },
+    token: fields.get('token') as number | undefined,
+    durability,
     epoch: Number(fields.get('epoch')),
   };
 }
@@ -101,15 +117,28 @@ function namesIn(field: RespValue | undefined): string[] {
   return Array.isArray(field) ? field.map(String) : [];
 }
 
-function receiptIn(fields: ReadonlyMap<RespValue, RespValue>) {
-  const context = String(fields.get('context')) as Context;
-  return {
-    context,
-    nodes: namesIn(fields.get('nodes')),
+function contextIn(fields: ReadonlyMap<RespValue, RespValue>): Context {
+  return fields.get('context')?.toString() as Context;
+}
+
+type Receipt = Pick<Read, 'nodes' | 'fallbacks' | 'dataCenters'> & { readonly durability: string };
+
+/** By their field `nodes`, which only replies with the same receipt share (reply-parser.ts). */
+const receipts = new WeakMap<object, Receipt>();
+
+/** Programs get copies of its parts, because they may change them. */
+function receiptIn(fields: ReadonlyMap<RespValue, RespValue>): Receipt {
+  const nodes = fields.get('nodes');
+  const known = Array.isArray(nodes) && receipts.get(nodes);
+  if (known) return known;
+  const receipt = {
+    nodes: namesIn(nodes),
     fallbacks: namesIn(fields.get('fallbacks')),
     dataCenters: countsIn(fields.get('data-centers')),
-    token: fields.get('token') as number | undefined,
+    durability: String(fields.get('durability')),
   };
+  if (Array.isArray(nodes)) receipts.set(nodes, receipt);
+  return receipt;
 }
 
 function countsIn(field: RespValue | undefined): Readonly<Record<string, number>> {

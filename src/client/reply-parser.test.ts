@@ -123,3 +123,35 @@ test('what is not the protocol is an error', () => {
 test('the word of an error reply is its code', () => {
   equal(new ReplyError('MOVED 1 127.0.0.1:7001').word, 'MOVED');
 });
+
+test('replies whose receipts repeat are read as each would be alone, however they are cut', () => {
+  const bulk = (text: string) => `$${text.length}\r\n${text}\r\n`;
+  const reply = fc
+    .tuple(fc.nat(99), fc.nat(3), fc.nat(11), fc.integer({ min: 4, max: 6 }))
+    .map(([context, node, epoch, count]) => {
+      const fields = [
+        `${bulk('nodes')}*1\r\n${bulk(`n${node}`)}`,
+        `${bulk('fallbacks')}*0\r\n`,
+        `${bulk('data-centers')}%1\r\n${bulk('context')}:1\r\n`,
+        `${bulk('durability')}${bulk('fsync')}`,
+        `${bulk('epoch')}:${epoch}\r\n`,
+        `${bulk('token')}:${context}\r\n`,
+      ].slice(0, count);
+      return `%${count + 1}\r\n${bulk('context')}${bulk(`c${context}`)}${fields.join('')}`;
+    });
+  const read = (text: string, step = text.length) => {
+    const replies: RespValue[] = [];
+    const parser = new ReplyParser((each) => replies.push(each));
+    for (let at = 0; at < text.length; at += step)
+      parser.push(Buffer.from(text.slice(at, at + step)));
+    return replies;
+  };
+  const texts = fc.array(reply, { minLength: 30, maxLength: 60 });
+  const check = fc.property(texts, fc.integer({ min: 1, max: 900 }), (each, step) => {
+    assert.deepEqual(
+      read(each.join(''), step),
+      each.flatMap((text) => read(text)),
+    );
+  });
+  fc.assert(check);
+});

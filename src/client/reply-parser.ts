@@ -3,6 +3,9 @@
 //
 // Incomplete arrays wait on a stack, so no byte is parsed twice. A declared length alone never
 // causes an allocation.
+//
+// Most of a reply to KV.GET or KV.PUT is its receipt, and there are few different ones. So those
+// that were seen last are recognized by their bytes, and replies share their parts.
 
 import { badBytes } from '../base/bytes.ts';
 
@@ -48,14 +51,21 @@ const BULK_BYTES_MAX = 512 * 1024 * 1024;
 const CR = 0x0d;
 const LF = 0x0a;
 const ZERO = 0x30;
-/** The types whose line has a length: strings, and what has other replies in it. */
-const BULK_TYPES = '$=!';
-const LENGTH_TYPES = `${BULK_TYPES}*%~>|`;
 /** A line with more digits is read as text. */
 const DIGITS_MAX = 9;
 /** A server uses few different names in its maps. */
 const NAMES_MAX = 256;
 const NAME_BYTES_MAX = 16;
+/** A receipt follows this field of a map, and has five names with their values. */
+const BEFORE_RECEIPT = 'context';
+const RECEIPT_ITEMS = 10;
+const RECEIPT_BYTES_MAX = 512;
+const RECEIPTS_MAX = 8;
+
+interface KnownReceipt {
+  readonly bytes: Buffer;
+  readonly items: readonly RespValue[];
+}
 
 export class ReplyParser {
   readonly #onReply: (reply: RespValue) => void;
@@ -69,6 +79,10 @@ export class ReplyParser {
   /** The length and type of the bulk string whose body comes next; -1 if none does. */
   #bulkLength = -1;
   #bulkType = '';
+  /** The latest first. */
+  readonly #receipts: KnownReceipt[] = [];
+  /** Where the unknown receipt that is being read began, and at which item of its reply. */
+  #receipt: { readonly from: number; readonly item: number } | undefined;
 
   constructor(onReply: (reply: RespValue) => void, onPush: (push: RespValue) => void = () => {}) {
     this.#onReply = onReply;
@@ -78,6 +92,8 @@ export class ReplyParser {
   /** Adds received bytes; throws BAD_BYTES. Values are copies and do not refer to `chunk`. */
   push(chunk: Buffer): void {
     this.#append(chunk);
+    // Its bytes may have moved.
+    this.#receipt = undefined;
     while (this.#bulkLength < 0 ? this.#readNumber() || this.#readLine() : this.#readBody());
   }
 
@@ -96,7 +112,7 @@ export class ReplyParser {
     if (at === first || at >= this.#end - 1 || bytes[at] !== CR || bytes[at + 1] !== LF)
       return false;
     const type = String.fromCharCode(bytes[this.#from] as number);
-    if (type !== ':' && !LENGTH_TYPES.includes(type)) return false;
+    if (type !== ':' && !hasLength(type)) return false;
     this.#from = at + 2;
     this.#searchedBytes = 0;
     if (type === ':') this.#take(value);
@@ -123,12 +139,12 @@ export class ReplyParser {
   }
 
   #takeLine(type: string, text: string): void {
-    if (type !== '' && LENGTH_TYPES.includes(type)) this.#takeLength(type, lengthFrom(text));
+    if (hasLength(type)) this.#takeLength(type, lengthFrom(text));
     else this.#take(scalarFrom(type, text));
   }
 
   #takeLength(type: string, length: number): void {
-    if (BULK_TYPES.includes(type)) this.#beginBulk(type, length);
+    if (isBulk(type)) this.#beginBulk(type, length);
     else this.#beginAggregate(type, length);
   }
 
@@ -200,7 +216,36 @@ export class ReplyParser {
     }
     top.items.push(value);
     top.left -= 1;
-    this.#closeFull();
+    if (top.type === '%' && top.left % 2 === 0 && this.#stack.length === 1) this.#afterField(top);
+    if (top.left === 0) this.#closeFull();
+  }
+
+  /** Skips a known receipt that comes next, or remembers the one that ends here. */
+  #afterField(reply: Aggregate): void {
+    const { items } = reply;
+    if (this.#receipt !== undefined) {
+      const { from, item } = this.#receipt;
+      if (items.length < item + RECEIPT_ITEMS) return;
+      this.#receipt = undefined;
+      if (this.#from - from > RECEIPT_BYTES_MAX) return;
+      const bytes = Buffer.from(this.#bytes.subarray(from, this.#from));
+      const count = this.#receipts.unshift({ bytes, items: items.slice(item) });
+      if (count > RECEIPTS_MAX) this.#receipts.pop();
+    } else if (reply.left >= RECEIPT_ITEMS && items.at(-2) === BEFORE_RECEIPT) {
+      const known = this.#receipts.find(({ bytes }) => this.#comesNext(bytes));
+      if (known === undefined) {
+        this.#receipt = { from: this.#from, item: items.length };
+        return;
+      }
+      items.push(...known.items);
+      reply.left -= RECEIPT_ITEMS;
+      this.#from += known.bytes.length;
+    }
+  }
+
+  #comesNext(bytes: Buffer): boolean {
+    const { length } = bytes;
+    return this.#from + length <= this.#end && isAt(bytes, this.#bytes, this.#from, length);
   }
 
   /** Finishes the innermost aggregate if it has all of its items. */
@@ -233,6 +278,17 @@ export class ReplyParser {
   }
 }
 
+function isBulk(type: string): boolean {
+  return type === '$' || type === '=' || type === '!';
+}
+
+/** Strings, and what has other replies in it. */
+function hasLength(type: string): boolean {
+  return (
+    isBulk(type) || type === '*' || type === '%' || type === '~' || type === '>' || type === '|'
+  );
+}
+
 interface Name {
   readonly bytes: Buffer;
   readonly text: string;
@@ -251,7 +307,10 @@ function mapOf(items: readonly RespValue[]): ReadonlyMap<RespValue, RespValue> {
   const map = new Map<RespValue, RespValue>();
   for (let i = 0; i < items.length; i += 2) {
     const key = items[i] as RespValue;
-    map.set(Buffer.isBuffer(key) ? key.toString('utf8') : key, items[i + 1] as RespValue);
+    map.set(
+      typeof key !== 'string' && Buffer.isBuffer(key) ? key.toString('utf8') : key,
+      items[i + 1] as RespValue,
+    );
   }
   return map;
 }

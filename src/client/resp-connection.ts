@@ -6,6 +6,7 @@
 
 import { connect as connectSocket, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
+import { ByteWriter } from '../base/bytes.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, splitAddress } from '../base/ids.ts';
 import { tlsFault } from '../base/tls-fault.ts';
@@ -43,12 +44,18 @@ interface Waiting {
 const TIMEOUT_MS = 5_000;
 /** Bytes around a word: `$`, its length and two line ends. */
 const HEAD_BYTES_MAX = 20;
+const FIRST_BYTES = 1024;
+/** Commands leave before the end of the turn when they reach this size. */
+const SEND_EARLY_BYTES = 256 * 1024;
+const ASTERISK = 0x2a;
+const DOLLAR = 0x24;
 
 export class RespConnection {
   readonly address: Address;
   readonly #socket: Socket;
   readonly #timeoutMs: number;
   readonly #waiting: Waiting[] = [];
+  #unsent: ByteWriter | undefined;
   #isConnecting = true;
   #failure: KvorumError | undefined;
   /** When the server last said something, or took what it had to wait for. */
@@ -111,24 +118,27 @@ export class RespConnection {
    * been executed.
    */
   send(...words: readonly (string | Buffer | number)[]): Promise<RespValue> {
-    if (this.#waiting.length > 0) this.#lookForSilence();
+    const isFirst = this.#unsent === undefined;
+    if (isFirst && this.#waiting.length > 0) this.#lookForSilence();
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
       if (this.#waiting.length === 0) {
         this.#socket.setTimeout(this.#timeoutMs);
         this.#heardMs = performance.now();
       }
+      this.#unsent ??= new ByteWriter(FIRST_BYTES);
+      if (isFirst) setImmediate(this.#flush);
+      writeCommand(this.#unsent, words);
       this.#waiting.push({ resolve, reject });
-      if (this.#socket.writableCorked === 0) this.#collect();
-      this.#socket.write(encodeCommand(words));
+      if (this.#unsent.length >= SEND_EARLY_BYTES) this.#flush();
     });
   }
 
   /** Sends all commands of this turn of the event loop in one system call. */
-  #collect(): void {
-    this.#socket.cork();
-    setImmediate(() => this.#socket.uncork());
-  }
+  readonly #flush = (): void => {
+    if (this.#unsent !== undefined && this.isOpen) this.#socket.write(this.#unsent.view());
+    this.#unsent = undefined;
+  };
 
   /** Resolves when the connection is closed. */
   async close(): Promise<void> {
@@ -175,19 +185,40 @@ export function loginRefused({ text }: ReplyError): KvorumError {
 }
 
 export function encodeCommand(words: readonly (string | Buffer | number)[]): Buffer {
-  let head = `*${words.length}\r\n`;
-  let size = head.length;
-  const parts = words.map((word) => (Buffer.isBuffer(word) ? word : Buffer.from(String(word))));
-  for (const { length } of parts) size += length + HEAD_BYTES_MAX;
-  const command = Buffer.allocUnsafe(size);
-  let end = 0;
+  const writer = new ByteWriter(0);
+  writeCommand(writer, words);
+  return writer.view();
+}
+
+/** Writes all of it, or throws and writes nothing. */
+function writeCommand(writer: ByteWriter, words: readonly (string | Buffer | number)[]): void {
+  const parts = words.map((word) => (Buffer.isBuffer(word) ? word : String(word)));
+  let size = HEAD_BYTES_MAX;
+  for (const part of parts) size += Buffer.byteLength(part) + HEAD_BYTES_MAX;
+  const out = writer.reserve(size);
+  let at = storeHead(out, writer.length, ASTERISK, parts.length);
   for (const part of parts) {
-    end += command.write(`${head}$${part.length}\r\n`, end, 'latin1');
-    end += part.copy(command, end);
-    head = '\r\n';
+    const length = Buffer.byteLength(part);
+    at = storeHead(out, at, DOLLAR, length);
+    if (typeof part === 'string') out.write(part, at);
+    else out.set(part, at);
+    at = storeLineEnd(out, at + length);
   }
-  end += command.write(head, end, 'latin1');
-  return command.subarray(0, end);
+  writer.advanceTo(at);
+}
+
+/** Returns the end. */
+function storeHead(out: Buffer, at: number, type: number, count: number): number {
+  const digits = String(count);
+  out[at] = type;
+  for (let i = 0; i < digits.length; i++) out[at + 1 + i] = digits.charCodeAt(i);
+  return storeLineEnd(out, at + 1 + digits.length);
+}
+
+function storeLineEnd(out: Buffer, at: number): number {
+  out[at] = 0x0d;
+  out[at + 1] = 0x0a;
+  return at + 2;
 }
 
 function trustOf(host: string, { ca }: TlsTrust) {
