@@ -59,7 +59,7 @@ export class MemtableStack implements ChangeTarget {
   /** Newest first. */
   readonly #flushed: Memtable[] = [];
   #active: Memtable;
-  /** Bytes in the active memtable. Overwritten values count, because they keep their memory. */
+  /** Bytes in the active memtable. Overwritten values count: they are still in the log. */
   #activeBytes = 0;
 
   /** `summary` and `drops` describe the tables. The stack owns `summary`; `drops` is shared. */

@@ -6,8 +6,8 @@
 //   hash of the key ──► KeyIndex  ──► key record ──► newest value record    (RecordArena)
 //   keyspace, slot  ──► SlotLists ──► newest key record ──► the one before …
 //
-// A put of a known key appends a value and points the key record at it. The old value keeps its
-// memory until the whole memtable is released, which is soon after its flush. A removal is stored
+// A put of a known key overwrites its value if both take the same room. Otherwise it appends a
+// value, and the old one keeps its memory until the whole memtable is released. A removal is stored
 // as a value of its own kind, because older tables may contain the key. Keys are sorted slot by
 // slot, only when a scan asks for them.
 //
@@ -43,6 +43,8 @@ export class Memtable {
   #lastSequence = 0;
   #isSealed = false;
   readonly #lookupKey = new KeySpan();
+  /** The address that peek() found last, or 0. Most writes follow a look at their key. */
+  #peeked = 0;
   #references = 1;
 
   /** `seed` has 32 random bits that clients cannot know. The creator holds the first reference. */
@@ -110,10 +112,7 @@ export class Memtable {
   apply({ key, kind, value }: ChangeView, sequence: number): void {
     assert(!this.#isSealed, 'a sealed memtable takes no writes');
     assert(sequence >= this.#lastSequence, 'sequences never decrease');
-    const hash = hashOf(key, this.#seed);
-    const known = this.#index.find(hash, key);
-    const address = known === 0 ? this.#add(key, hash) : known;
-    this.#arena.setValue(address, this.#arena.addValue(kind, value, sequence));
+    this.#arena.setValue(this.#addressOf(key), kind, value, sequence);
     this.#firstSequence ||= sequence;
     this.#lastSequence = sequence;
   }
@@ -137,6 +136,7 @@ export class Memtable {
    */
   peek(key: KeySpan, found: StoredSpan): EntryKind | undefined {
     const address = this.#index.find(hashOf(key, this.#seed), key);
+    this.#peeked = address;
     return address === 0 ? undefined : this.#arena.peekAt(address, found);
   }
 
@@ -160,6 +160,13 @@ export class Memtable {
   /** Ends all changes to this memtable. */
   seal(): void {
     this.#isSealed = true;
+  }
+
+  /** Adds the key if it is absent. */
+  #addressOf(key: KeySpan): number {
+    if (this.#peeked !== 0 && this.#arena.isKeyAt(this.#peeked, key)) return this.#peeked;
+    const hash = hashOf(key, this.#seed);
+    return this.#index.find(hash, key) || this.#add(key, hash);
   }
 
   /**

@@ -1,6 +1,6 @@
 // The records of a memtable in one piece of shared memory, so that the thread that flushes the
 // memtable can read them. Key records are appended from the front and value records from the back.
-// They are never moved or overwritten while the memtable exists. Keys lie together so that lookups
+// Their addresses stay the same while the memtable exists. Keys lie together so that lookups
 // touch few pages, and so that a flush reads them sequentially.
 //
 //   ┌ 0 ┬ key ┬ key ┬ key ┬──►      free      ◄──┬ value ┬ value ┬ value ┐
@@ -42,6 +42,11 @@ const SEQUENCE_HIGH_BITS = 19;
 const SEQUENCE_HIGH_MASK = 2 ** SEQUENCE_HIGH_BITS - 1;
 const KIND_MASK = 3;
 const LENGTH_SHIFT = SEQUENCE_HIGH_BITS + 2;
+
+/** A long value always takes more than a short one. */
+function valueWordsOf(length: number): number {
+  return (length >= VALUE_LENGTH_LONG ? 3 : 2) + ((length + 3) >>> 2);
+}
 
 /** What another thread needs to read the records. */
 export interface ArenaImage {
@@ -106,14 +111,21 @@ export class RecordArena {
     return address;
   }
 
-  /** Copies the value and returns its address. */
-  addValue(kind: EntryKind, value: ByteSpan, sequence: number): number {
+  /**
+   * Copies the value, over the one before if that took the same room: so the values of keys that
+   * are written again and again stay in the caches of the processor.
+   */
+  setValue(key: number, kind: EntryKind, value: ByteSpan, sequence: number): void {
     const { length } = value;
     const isLong = length >= VALUE_LENGTH_LONG;
-    const size = (isLong ? 3 : 2) + ((length + 3) >>> 2);
-    this.#makeRoom(size);
-    this.#valueWords += size;
-    const address = this.#valueWords - (isLong ? 1 : 0);
+    const size = valueWordsOf(length);
+    let address = this.valueOf(key);
+    if (address === 0 || valueWordsOf(this.valueLengthAt(address)) !== size) {
+      this.#makeRoom(size);
+      this.#valueWords += size;
+      address = this.#valueWords - (isLong ? 1 : 0);
+      this.#words[key - 1] = address;
+    }
     const words = this.#words;
     const word = words.length - address;
     if (isLong) words[word - 1] = length;
@@ -122,11 +134,6 @@ export class RecordArena {
     const short = isLong ? VALUE_LENGTH_LONG : length;
     words[word + 1] = high | (kind << SEQUENCE_HIGH_BITS) | (short << LENGTH_SHIFT);
     value.copyTo(this.#bytes, (word + 2) * 4);
-    return address;
-  }
-
-  setValue(key: number, value: number): void {
-    this.#words[key - 1] = value;
   }
 
   /** The address of the key's newest value. */
@@ -183,7 +190,7 @@ export class RecordArena {
     this.#prefetched[0] = sum;
   }
 
-  /** A key and its newest value, as views that are valid as long as the memtable exists. */
+  /** A key and its newest value, as views that are valid until the next change. */
   entryAt(key: number): TableEntry {
     const value = this.valueOf(key);
     return {
@@ -219,7 +226,7 @@ export class RecordArena {
     return this.kindAt(value);
   }
 
-  /** A view that is valid as long as the memtable exists. */
+  /** A view that is valid until the next change. */
   valueAt(value: number): Buffer {
     const at = (this.#words.length - value + 2) * 4;
     return this.#bytes.subarray(at, at + this.valueLengthAt(value));
