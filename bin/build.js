@@ -32,6 +32,9 @@ const DECLARATIONS = [
  */
 const FILE_URL = /new URL\('(\.[^']+\.(?:ts|html|css|wasm))', import\.meta\.url\)/g;
 
+/** Imported where they are used: as globals they are getters, which are called for each use. */
+const GLOBALS = { Buffer: ['node:buffer', 'Buffer'] };
+
 /** Makes files of their own of what is named by such a URL, and adapts the URLs. */
 const namedFiles = {
   name: 'named-files',
@@ -80,7 +83,13 @@ function buildProgram(dir) {
 /** Returns the paths of all bundled modules. */
 async function bundle(entry, output) {
   const input = join(ROOT, entry);
-  const bundler = await rolldown({ input, cwd: ROOT, platform: 'node', plugins: [namedFiles] });
+  const bundler = await rolldown({
+    input,
+    cwd: ROOT,
+    platform: 'node',
+    plugins: [namedFiles],
+    transform: { inject: GLOBALS },
+  });
   try {
     const written = await bundler.write({ format: 'esm', comments: false, ...output });
     return written.output.flatMap((chunk) => chunk.moduleIds ?? []);

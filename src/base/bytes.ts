@@ -150,7 +150,8 @@ export class ByteSpan {
   length = 0;
 
   pointAt(bytes: Buffer, from = 0, length = bytes.length): void {
-    this.bytes = bytes;
+    // Mostly it is the same buffer, and to store a reference costs work of the garbage collector.
+    if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.length = length;
   }

@@ -35,7 +35,7 @@ export function encodeContext(vector: VersionVector | ByteSpan, keyspace: Keyspa
   w.clear();
   w.u8(FORMAT);
   w.u8(keyspace);
-  if (vector instanceof ByteSpan) w.raw(vector.view());
+  if (vector instanceof ByteSpan) w.advanceTo(vector.copyTo(w.reserve(vector.length), w.length));
   else writeVector(w, vector);
   w.u32(crc32(w.view()));
   return w.view().toString('base64url');

@@ -85,7 +85,7 @@ export class PlainObject {
    * fields are then meaningless.
    */
   read(bytes: Buffer, from: number, length: number): boolean {
-    this.bytes = bytes;
+    if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.length = length;
     if (length < ENTRIES_FROM) return false;

@@ -34,3 +34,19 @@ test('a timer is not early wherever within a millisecond it was set', () => {
   });
   return staysAwake(Promise.all(timers).then(() => undefined));
 });
+
+test('what the end of a turn asks for follows at once, but not again and again', async () => {
+  const clock = nodeClock();
+  const order: string[] = [];
+  await new Promise<void>((resolve) => {
+    clock.atTurnEnd(() => {
+      setImmediate(() => order.push('next turn'));
+      clock.atTurnEnd(() => {
+        order.push('frame');
+        clock.atTurnEnd(() => resolve(void order.push('again')));
+      });
+      order.push('batch');
+    });
+  });
+  deepEqual(order, ['batch', 'frame', 'next turn', 'again']);
+});

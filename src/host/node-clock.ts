@@ -6,6 +6,7 @@
 // early sleeps again.
 //
 // `about` rounds to a time at which other such work is done too, and all of it shares one timer.
+// These are round times of the wall clock, at which calm nodes gossip as well.
 
 import type { Clock, Timer } from './host.ts';
 
@@ -26,13 +27,31 @@ export function nodeClock(): Clock {
     after: (ms, run) => new NodeTimer(ms, run),
     about: (ms, run) => (ms < ROUND_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run)),
     // setImmediate runs right after the sockets have been read, so it adds no delay.
-    atTurnEnd: (run) => void setImmediate(run),
+    atTurnEnd: (run) => void (following?.push(run) ?? setImmediate(endTurn, run)),
   };
+}
+
+/** What the function that runs at the end of a turn has asked for; undefined at other times. */
+let following: (() => void)[] | undefined;
+
+/**
+ * A batch that closes at the end of a turn asks for its frame to be sent. That follows at once,
+ * not after the sockets were read once more. What it asks for in turn waits, so that they are read.
+ */
+function endTurn(run: () => void): void {
+  const asked: (() => void)[] = [];
+  following = asked;
+  try {
+    run();
+  } finally {
+    following = undefined;
+  }
+  for (const each of asked) each();
 }
 
 /** `rounds`: the functions that wait, by the time when they are due. */
 function joinRound(rounds: Map<number, Set<() => void>>, ms: number, run: () => void): Timer {
-  const nowMs = performance.now();
+  const nowMs = performance.timeOrigin + performance.now();
   const stepMs = ROUND_MS * 2 ** Math.floor(Math.log2(ms / ROUND_MS));
   const dueMs = Math.round((nowMs + ms) / stepMs) * stepMs;
   const waiting = rounds.get(dueMs) ?? new Set();

@@ -21,6 +21,7 @@ import { TLSSocket, connect as tlsConnect } from 'node:tls';
 import { messageOf } from '../base/errors.ts';
 import { type Address, splitAddress } from '../base/ids.ts';
 import { reasonOfFailure } from '../base/tls-fault.ts';
+import { writeAtOnce } from './cheap-sockets.ts';
 import { FrameReader, FrameWriter, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
 import type { Lane, Log } from './host.ts';
 import { CallerGreeting } from './peer-greeting.ts';
@@ -121,7 +122,9 @@ export class OutgoingConnection {
     const [socket, writer] = [this.#socket, this.#writer];
     if (socket === undefined || this.#openedMs === undefined || socket.writableLength > 0) return;
     if (writer === undefined || writer.length === 0) return;
-    socket.write(writer.view(), this.#onWritten);
+    const bytes = writer.view();
+    const sent = writeAtOnce(socket, bytes, bytes.length);
+    if (sent < bytes.length) socket.write(bytes.subarray(sent), this.#onWritten);
     // Most writes fit into the kernel's buffer; then this memory can be used again at once.
     if (socket.writableLength === 0) writer.clear();
     else writer.startAfresh();

@@ -13,7 +13,7 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
-import { withCheapReads } from './cheap-reads.ts';
+import { withCheapReads } from './cheap-sockets.ts';
 import { FrameReader, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
 import {
   type Endpoint,

@@ -67,7 +67,7 @@ export const LAYERS: readonly Layer[] = [
       'src/node/store.ts', // the narrow interface of a node; it names the types of lower layers
       'src/node/metrics.ts',
       ...HOST_SEAM, // Clock and Log
-      'src/host/cheap-reads.ts', // for the sockets that it accepts
+      'src/host/cheap-sockets.ts', // for the sockets that it accepts
       'src/ring/slot.ts', // Redis Cluster clients ask for the slot of a key
       'src/console/console.ts', // a file that it serves
     ],

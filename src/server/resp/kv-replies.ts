@@ -78,13 +78,18 @@ function fieldsOf({ token }: Receipt): number {
 export class ReceiptEncoder {
   readonly #store: Store;
   readonly #known = new Map<string, Buffer>();
+  /** The requests of a batch share their receipt. It may grow, but what it said stays true. */
+  #last: { receipt: Receipt; protocol: 2 | 3; encoded: Buffer } | undefined;
 
   constructor(store: Store) {
     this.#store = store;
   }
 
   append(writer: RespWriter, receipt: Receipt, protocol: 2 | 3): void {
-    writer.append(this.#encode(receipt, protocol));
+    if (this.#last?.receipt !== receipt || this.#last.protocol !== protocol) {
+      this.#last = { receipt, protocol, encoded: this.#encode(receipt, protocol) };
+    }
+    writer.append(this.#last.encoded);
     if (receipt.token === undefined) return;
     writer.append(TOKEN);
     writer.write(receipt.token);

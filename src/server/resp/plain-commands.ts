@@ -80,18 +80,16 @@ const SETEX = 64;
 interface Name {
   readonly name: PlainName;
   readonly bytes: Buffer;
+  /** KV, SETEX or 0. */
+  readonly kind: number;
 }
 
 const NAMES: Readonly<Record<PlainName, Name>> = {
-  get: { name: 'get', bytes: Buffer.from('get') },
-  set: { name: 'set', bytes: Buffer.from('set') },
-  setex: { name: 'setex', bytes: Buffer.from('setex') },
-  'kv.get': { name: 'kv.get', bytes: Buffer.from('kv.get') },
-  'kv.put': { name: 'kv.put', bytes: Buffer.from('kv.put') },
-};
-
-const KINDS: Readonly<Record<PlainName, number>> = {
-  ...{ get: 0, set: 0, setex: SETEX, 'kv.get': KV, 'kv.put': KV },
+  get: { name: 'get', bytes: Buffer.from('get'), kind: 0 },
+  set: { name: 'set', bytes: Buffer.from('set'), kind: 0 },
+  setex: { name: 'setex', bytes: Buffer.from('setex'), kind: SETEX },
+  'kv.get': { name: 'kv.get', bytes: Buffer.from('kv.get'), kind: KV },
+  'kv.put': { name: 'kv.put', bytes: Buffer.from('kv.put'), kind: KV },
 };
 
 /** The arguments of the present command. No command keeps them, so all connections share them. */
@@ -125,10 +123,10 @@ export class PlainCommands implements ExpectedAnswers {
   #openReads = 0;
   /** Large and corrected replies, by number. */
   readonly #others = new Map<number, Reply>();
-  /** Of KV.GET and KV.PUT, by number. */
-  readonly #receipts = new Map<number, Receipt>();
-  /** KV or SETEX if the present command is one of these, otherwise 0. */
-  #kind = 0;
+  /** Of each KV.GET and KV.PUT that is not released, in their order. */
+  readonly #receipts: Receipt[] = [];
+  /** The present command. Mostly the next one has the same name. */
+  #command = NAMES.get;
   #otherBytes = 0;
   readonly #timed = new Map<number, TimedCall>();
 
@@ -182,15 +180,15 @@ export class PlainCommands implements ExpectedAnswers {
   }
 
   get valueBytesMax(): number {
-    return this.#kind === KV ? COPIED_BYTES_MAX : Number.POSITIVE_INFINITY;
+    return this.#command.kind === KV ? COPIED_BYTES_MAX : Number.POSITIVE_INFINITY;
   }
 
   expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number {
     const { value } = found;
     const state = isFinal ? FOUND : OPEN + FOUND;
-    if (this.#kind === KV) {
-      beginFound(this.#kvWriter(receipt), this.#parts.session.keyspace, found, receipt);
-      return this.#expect(state + KV);
+    if (this.#command.kind === KV) {
+      beginFound(this.#kvWriter(), this.#parts.session.keyspace, found, receipt);
+      return this.#expectKv(state, receipt);
     }
     if (value.length <= COPIED_BYTES_MAX) {
       this.#replies.writeSpan(value);
@@ -203,10 +201,10 @@ export class PlainCommands implements ExpectedAnswers {
 
   expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number {
     const state = isFinal ? 0 : OPEN;
-    if (this.#kind === KV) {
-      const writer = this.#kvWriter(receipt);
+    if (this.#command.kind === KV) {
+      const writer = this.#kvWriter();
       beginMissing(writer, this.#parts.session.keyspace, context, receipt);
-      return this.#expect(state + KV);
+      return this.#expectKv(state, receipt);
     }
     this.#replies.protocol = this.#parts.session.protocol;
     this.#replies.write(null);
@@ -215,13 +213,13 @@ export class PlainCommands implements ExpectedAnswers {
 
   expectWritten(receipt: WriteReceipt, _: Dot, context: ByteSpan): number {
     this.#origins[this.#count] = receipt;
-    if (this.#kind === KV) {
-      const writer = this.#kvWriter(receipt);
+    if (this.#command.kind === KV) {
+      const writer = this.#kvWriter();
       beginWritten(writer, this.#parts.session.keyspace, context, receipt);
-      return this.#expect(OPEN + WRITE + KV);
+      return this.#expectKv(OPEN + WRITE, receipt);
     }
     this.#replies.write(OK);
-    return this.#expect(OPEN + WRITE + this.#kind);
+    return this.#expect(OPEN + WRITE + this.#command.kind);
   }
 
   confirm(answer: number): void {
@@ -245,7 +243,7 @@ export class PlainCommands implements ExpectedAnswers {
     while (done < count && ((states[done] as number) & OPEN) === 0) done++;
     if (done === 0) return;
     this.#rememberWrite(done);
-    if (this.#others.size + this.#receipts.size > 0) this.#releaseSingly(done, writer);
+    if (this.#others.size + this.#receipts.length > 0) this.#releaseSingly(done, writer);
     else this.#replies.moveTo(writer, this.#ends[done - 1] as number);
     this.#forget(done);
   }
@@ -255,9 +253,9 @@ export class PlainCommands implements ExpectedAnswers {
     const isGet = name === 'get' || name === 'kv.get';
     // The other way tells who listens what has happened to the key.
     if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
-    this.#kind = KINDS[name];
+    if (this.#command.name !== name) this.#command = NAMES[name];
     if (session.habit.isUndecided) session.habit.note(slotOf(key.view()), server.ownSlots);
-    const counts = callsOf(server.counters, NAMES[name]);
+    const counts = callsOf(server.counters, this.#command);
     const isTimed = isNextTimed(counts);
     const fromMs = isTimed ? clock.monotonicMs() : 0;
     const at = this.#count;
@@ -272,7 +270,7 @@ export class PlainCommands implements ExpectedAnswers {
       if (!store.plain.put(session.keyspace, key, value, this)) return false;
     }
     if (isTimed) {
-      const args = [NAMES[name].bytes, key.view()];
+      const args = [this.#command.bytes, key.view()];
       server.diagnostics.hotKeys.note(session.keyspace, args[1] as Buffer);
       this.#timed.set(this.#first + at, { args, counts, fromMs });
       if (((this.#states[at] as number) & OPEN) === 0) this.#countTime(this.#first + at);
@@ -285,9 +283,8 @@ export class PlainCommands implements ExpectedAnswers {
     return true;
   }
 
-  /** Where a reply to KV.GET or KV.PUT is written, to which `receipt` is added later. */
-  #kvWriter(receipt: Receipt): RespWriter {
-    this.#receipts.set(this.#first + this.#count, receipt);
+  /** Where a reply to KV.GET or KV.PUT is written, to which its receipt is added later. */
+  #kvWriter(): RespWriter {
     this.#replies.protocol = this.#parts.session.protocol;
     return this.#replies;
   }
@@ -327,6 +324,11 @@ export class PlainCommands implements ExpectedAnswers {
     this.#open += 1;
     if ((state & WRITE) === 0) this.#openReads += 1;
     return this.#first + at;
+  }
+
+  #expectKv(state: number, receipt: Receipt): number {
+    this.#receipts.push(receipt);
+    return this.#expect(state + KV);
   }
 
   #countRead(state: number): void {
@@ -383,8 +385,7 @@ export class PlainCommands implements ExpectedAnswers {
       end = this.#ends[at] as number;
       if ((state & (OTHER + KV)) === 0) continue;
       const number = this.#first + at;
-      const receipt = this.#receipts.get(number);
-      if (receipt !== undefined) this.#receipts.delete(number);
+      const receipt = (state & KV) === 0 ? undefined : this.#receipts.shift();
       this.#replies.copyTo(writer, copied, (state & OTHER) === 0 ? end : before);
       copied = end;
       if ((state & OTHER) === 0) {

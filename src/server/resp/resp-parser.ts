@@ -46,18 +46,13 @@ const ARGUMENT_BYTES = 150;
 const REFUSED: Buffer[] = [];
 
 /** The beginnings of plain requests. Clients may write the name in capitals. */
-const HEADS = {
-  get: Buffer.from('*2\r\n$3\r\nget\r\n'),
-  set: Buffer.from('*3\r\n$3\r\nset\r\n'),
-  setex: Buffer.from('*4\r\n$5\r\nsetex\r\n'),
-  'kv.get': Buffer.from('*2\r\n$6\r\nkv.get\r\n'),
-  'kv.put': Buffer.from('*3\r\n$6\r\nkv.put\r\n'),
-} as const;
-/** The same with a time to live. */
-const LIFE_HEADS = {
-  set: Buffer.from('*5\r\n$3\r\nset\r\n'),
-  'kv.put': Buffer.from('*5\r\n$6\r\nkv.put\r\n'),
-} as const;
+const GET = beginningOf('get', 2);
+const SET = beginningOf('set', 3);
+const SETEX = beginningOf('setex', 4);
+const KV_GET = beginningOf('kv.get', 2);
+const KV_PUT = beginningOf('kv.put', 3);
+const SET_WITH_LIFE = beginningOf('set', 5);
+const KV_PUT_WITH_LIFE = beginningOf('kv.put', 5);
 /** Where the numbers of words and of letters are. */
 const WORDS_AT = 1;
 const LETTERS_AT = 5;
@@ -75,7 +70,11 @@ const LETTER_A = 0x61;
 const LOGIN_ARGUMENTS_MAX = 10;
 const LOGIN_BYTES_MAX = 16 * 1024;
 
-export type PlainName = keyof typeof HEADS;
+export type PlainName = 'get' | 'set' | 'setex' | 'kv.get' | 'kv.put';
+
+function beginningOf(name: PlainName, words: number) {
+  return { name, head: Buffer.from(`*${words}\r\n$${name.length}\r\n${name}\r\n`) };
+}
 
 /** What findPlain() found. `incomplete`: more bytes are needed to tell. */
 export type FoundPlain = PlainName | 'incomplete' | 'other';
@@ -186,15 +185,15 @@ export class RespParser {
   findPlain(key: ByteSpan, value: ByteSpan, bytesMax: number): FoundPlain {
     if (this.#argumentsLeft > 0 || this.#refusalText !== undefined) return 'other';
     const at = this.#from;
+    if (at === this.#end) return this.#incomplete();
     // If these bytes have not arrived, nothing is compared in which the names differ.
     const words = this.#bytes[at + WORDS_AT];
-    const hasLife = words === LIFE_HEADS.set[WORDS_AT];
-    const isSetex = words === HEADS.setex[WORDS_AT];
-    const isWrite = hasLife || isSetex || words === HEADS.set[WORDS_AT];
-    const isLong = this.#bytes[at + LETTERS_AT] === HEADS['kv.get'][LETTERS_AT];
-    const short = isSetex ? 'setex' : isWrite ? 'set' : 'get';
-    const name = isLong ? (isWrite ? 'kv.put' : 'kv.get') : short;
-    const head = hasLife ? LIFE_HEADS[isLong ? 'kv.put' : 'set'] : HEADS[name];
+    const hasLife = words === SET_WITH_LIFE.head[WORDS_AT];
+    const isSetex = words === SETEX.head[WORDS_AT];
+    const isWrite = hasLife || isSetex || words === SET.head[WORDS_AT];
+    const isLong = this.#bytes[at + LETTERS_AT] === KV_GET.head[LETTERS_AT];
+    const plain = isLong ? (isWrite ? KV_PUT : KV_GET) : isSetex ? SETEX : isWrite ? SET : GET;
+    const head = hasLife ? (isLong ? KV_PUT_WITH_LIFE : SET_WITH_LIFE).head : plain.head;
     if (!this.#startsWith(head)) return 'other';
     let end = at + head.length;
     end = end < this.#end ? this.#findBulk(end, key, bytesMax) : INCOMPLETE;
@@ -203,13 +202,15 @@ export class RespParser {
     if (isWrite && end >= 0) end = this.#findBulk(end, value, bytesMax);
     if (hasLife && end >= 0) end = this.#findLife(end, isLong);
     if (end === INVALID) return 'other';
-    if (end === INCOMPLETE) {
-      this.#commandBytes = 0;
-      this.#needMore();
-      return 'incomplete';
-    }
+    if (end === INCOMPLETE) return this.#incomplete();
     this.#plainEnd = end;
-    return name;
+    return plain.name;
+  }
+
+  #incomplete(): 'incomplete' {
+    this.#commandBytes = 0;
+    this.#needMore();
+    return 'incomplete';
   }
 
   /** The time to live of the value that findPlain() has just found, in ms; 0: without an end. */

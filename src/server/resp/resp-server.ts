@@ -10,7 +10,7 @@ import { getHeapStatistics } from 'node:v8';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { TurnEnd } from '../../base/turn-end.ts';
-import { withCheapReads } from '../../host/cheap-reads.ts';
+import { withCheapReads } from '../../host/cheap-sockets.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
@@ -92,7 +92,7 @@ const SILENCE_MS = { 'asks-others': 250, reconnects: 50 } as const;
 const SWEEPS_PER_HALF_COMMAND = 4;
 /** The default of Redis (tcp-keepalive). */
 const KEEP_ALIVE_MS = 300_000;
-/** How often this node looks whether another one has died, to tell its clients. */
+/** How often this node looks whether another one has died, if it has clients to tell. */
 const DEATHS_MS = 250;
 
 /** Rejects with PORT_IN_USE, or with BAD_OPTION if this machine does not have the address. */
@@ -324,7 +324,8 @@ class ListeningServer implements RespServer, RespServerInfo {
       if (!this.#notices.bury(dead)) continue;
       for (const session of this.sessions()) this.#notices.tellOfMove(session);
     }
-    this.#deathsTimer = this.clock.about(DEATHS_MS, () => this.#lookForDeaths());
+    const pauseMs = this.#connections.size > 0 ? DEATHS_MS : 2 * DEATHS_MS;
+    this.#deathsTimer = this.clock.about(pauseMs, () => this.#lookForDeaths());
   }
 
   #accept(socket: Socket): void {

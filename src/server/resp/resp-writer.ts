@@ -1,9 +1,8 @@
 // Encodes replies as RESP2 or RESP3. Each connection has one writer, so that all replies of one
 // turn of the event loop are sent in one write.
 //
-// A buffer that was sent belongs to the socket, so each batch gets a new one, sized by the last
-// batch. Small buffers come from the pool of Node.js and cost almost nothing, and an idle
-// connection holds no memory.
+// An idle connection holds no memory. A buffer that the kernel took at once serves the next batch
+// of any connection. Others belong to the socket, and a new one is sized by the last batch.
 //
 // A large value is sent as it is, between two such buffers, because a copy would double its memory.
 //
@@ -12,6 +11,7 @@
 
 import type { Socket } from 'node:net';
 import type { ByteSpan } from '../../base/bytes.ts';
+import { writeAtOnce } from '../../host/cheap-sockets.ts';
 import type { Reply, ReplyNode } from './reply.ts';
 import { OK } from './reply.ts';
 
@@ -52,6 +52,16 @@ const FIRST_CAPACITY_MAX = 16 * 1024;
 /** Larger values are not copied: another buffer in the write costs less than the copy. */
 export const COPIED_BYTES_MAX = 32 * 1024;
 
+/** Each may keep a block of 64 KiB of Node.js alive. */
+const SPARES_MAX = 64;
+const spares: Buffer[] = [];
+
+/** Call this with a buffer that nobody reads any more. */
+function giveBack(bytes: Buffer): void {
+  const isUsual = bytes.length > 0 && bytes.length <= FIRST_CAPACITY_MAX;
+  if (isUsual && spares.length < SPARES_MAX) spares.push(bytes);
+}
+
 export class RespWriter {
   /** Protocol version of the following replies; HELLO changes it between two replies. */
   protocol: 2 | 3 = 2;
@@ -69,9 +79,13 @@ export class RespWriter {
   }
 
   /** Sends everything that was written since the last call. */
-  sendTo(socket: Pick<Socket, 'cork' | 'uncork' | 'write'>): void {
+  sendTo(socket: Socket): void {
     if (this.#fullParts.length === 0) {
-      socket.write(this.take());
+      const bytes = this.#bytes;
+      const sent = writeAtOnce(socket, bytes, this.#length);
+      if (sent < this.#length) socket.write(bytes.subarray(sent, this.#length));
+      else giveBack(bytes);
+      this.#beginBatch();
       return;
     }
     if (this.#length > 0) this.#fullParts.push(this.take());
@@ -140,7 +154,9 @@ export class RespWriter {
   drop(bytes: number): void {
     this.#bytes.copyWithin(0, bytes, this.#length);
     this.#length -= bytes;
-    if (this.#length === 0) this.#bytes = EMPTY;
+    if (this.#length > 0) return;
+    giveBack(this.#bytes);
+    this.#bytes = EMPTY;
   }
 
   /** Begins an array of `count` items, which are written next. */
@@ -304,6 +320,11 @@ export class RespWriter {
 
   #ensureRoom(bytes: number): void {
     const needed = this.#length + bytes;
+    if (needed > this.#bytes.length) this.#grow(needed);
+  }
+
+  #grow(needed: number): void {
+    if (this.#bytes === EMPTY) this.#bytes = spares.pop() ?? EMPTY;
     if (needed <= this.#bytes.length) return;
     const larger = Buffer.allocUnsafe(Math.max(needed, this.#bytes.length * 2, this.#nextCapacity));
     this.#bytes.copy(larger, 0, 0, this.#length);

@@ -1,8 +1,8 @@
-import { deepEqual, equal, notEqual } from 'node:assert/strict';
+import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
-import { withCheapReads } from './cheap-reads.ts';
+import { withCheapReads, writeAtOnce } from './cheap-sockets.ts';
 
 async function connected() {
   const server = createServer({ allowHalfOpen: true }).listen(0, '127.0.0.1');
@@ -63,6 +63,29 @@ test('who has ended its side still gets an answer, and then the server can close
   const answer = received(client, 4);
   socket.end('good');
   equal(String(Buffer.concat(await answer)), 'good');
+  server.close();
+  await once(server, 'close');
+});
+
+test('what is written at once overtakes nothing, however late the other side reads', async () => {
+  const { server, client, socket } = await connected();
+  const parts = Array.from({ length: 200 }, (_, i) => Buffer.alloc(100_003, i));
+  const taken: number[] = [];
+  const chunks: Buffer[] = [];
+  for (const [i, part] of parts.entries()) {
+    const sent = writeAtOnce(socket, part, part.length);
+    taken.push(sent);
+    if (sent < part.length) socket.write(part.subarray(sent));
+    if (i === 150) client.on('data', (chunk: Buffer) => chunks.push(chunk));
+    await new Promise(setImmediate);
+  }
+  socket.end();
+  equal(writeAtOnce(socket, Buffer.from('late'), 4), 0);
+  await once(client, 'end');
+  ok(Buffer.concat(chunks).equals(Buffer.concat(parts)));
+  ok(taken.includes(0), 'the kernel was full');
+  equal(taken[0] !== 0, process.platform !== 'win32');
+  socket.destroy();
   server.close();
   await once(server, 'close');
 });

@@ -1,17 +1,22 @@
-// Node.js allocates 64 KB for each read of a socket, and shrinks it to what has arrived. Without
-// that a small request costs a node about a tenth less processor time. A socket that was made with
-// the option `onread` reads into a given buffer instead, but sockets that a server accepts cannot
-// have options. So a second socket takes over the connection of the first one.
+// Cheaper reads and writes of TCP sockets: for a small request the streams of Node.js cost more
+// than the work on its data.
+//
+// - Node.js allocates 64 KB for each read, and shrinks it to what has arrived. A socket that was
+//   made with the option `onread` reads into a given buffer instead, but sockets that a server
+//   accepts cannot have options. So a second socket takes over the connection of the first one.
+// - Each write makes a request object and a callback, although the kernel nearly always takes the
+//   bytes at once. So they go straight to the file descriptor while nothing waits before them.
 //
 // That needs two inner properties of net.Socket, `_handle` and `_server`. Where they are not as
-// expected, the connection keeps its first socket, and everything works, a little slower.
+// expected, the usual ways are taken, and everything works, a little slower.
 
+import { writeSync } from 'node:fs';
 import { type Server, Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 
 interface InnerSocket {
-  /** The connection. */
-  _handle: { useUserBuffer?: unknown } | null;
+  /** The connection. On Windows its descriptor is -1. */
+  _handle: { useUserBuffer?: unknown; fd?: number } | null;
   /** The server counts its open sockets, and is closed when there are none. */
   _server: Server | null;
 }
@@ -46,4 +51,20 @@ export function withCheapReads(accepted: Socket): Socket {
   } as object);
   (socket as unknown as InnerSocket)._server = server;
   return socket;
+}
+
+/**
+ * Hands the kernel as many of the first `length` bytes as it takes without waiting, and returns
+ * their number, which may be 0. The caller sends the rest with socket.write().
+ */
+export function writeAtOnce(socket: Socket, bytes: Buffer, length: number): number {
+  if (socket instanceof TLSSocket || !socket.writable || socket.writableLength > 0) return 0;
+  const fd = (socket as unknown as InnerSocket)._handle?.fd ?? -1;
+  if (fd < 0) return 0;
+  try {
+    return writeSync(fd, bytes, 0, length);
+  } catch {
+    // The buffer of the kernel is full, or the connection is broken: socket.write() handles both.
+    return 0;
+  }
 }
