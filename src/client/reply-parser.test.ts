@@ -1,5 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import fc from 'fast-check';
 import { hasCode } from '../base/errors.ts';
 import { ReplyError, ReplyParser, type RespValue } from './reply-parser.ts';
 
@@ -148,7 +149,7 @@ test('replies whose receipts repeat are read as each would be alone, however the
   };
   const texts = fc.array(reply, { minLength: 30, maxLength: 60 });
   const check = fc.property(texts, fc.integer({ min: 1, max: 900 }), (each, step) => {
-    assert.deepEqual(
+    deepEqual(
       read(each.join(''), step),
       each.flatMap((text) => read(text)),
     );

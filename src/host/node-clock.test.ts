@@ -1,4 +1,4 @@
-import { ok } from 'node:assert/strict';
+import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { clockContract } from './clock.contract.ts';
 import { nodeClock } from './node-clock.ts';
