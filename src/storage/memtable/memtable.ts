@@ -7,7 +7,7 @@
 //   keyspace, slot  ──► SlotLists ──► newest key record ──► the one before …
 //
 // A put of a known key overwrites its value if both take the same room. Otherwise it appends a
-// value, and the old one keeps its memory until the whole memtable is released. A removal is stored
+// value. Both count as memory in use until the whole memtable is released. A removal is stored
 // as a value of its own kind, because older tables may contain the key. Keys are sorted slot by
 // slot, only when a scan asks for them.
 //

@@ -119,10 +119,11 @@ export class RecordArena {
     const { length } = value;
     const isLong = length >= VALUE_LENGTH_LONG;
     const size = valueWordsOf(length);
+    // Room is taken in any case, so that a memtable fills as fast as its part of the log.
+    this.#makeRoom(size);
+    this.#valueWords += size;
     let address = this.valueOf(key);
     if (address === 0 || valueWordsOf(this.valueLengthAt(address)) !== size) {
-      this.#makeRoom(size);
-      this.#valueWords += size;
       address = this.#valueWords - (isLong ? 1 : 0);
       this.#words[key - 1] = address;
     }
