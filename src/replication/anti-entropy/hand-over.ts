@@ -45,7 +45,7 @@ const NO_SIDES: Sides = { takers: [], givers: [] };
  * that only an old primary had: a write without an outcome, which a reader may have seen. Nobody
  * has to take over a slot that has the same primaries before and after the move.
  */
-export function sidesOf(
+function sidesOf(
   view: Pick<ClusterView, 'primaries' | 'otherSide' | 'isFilling'>,
   keyspace: Keyspace,
   slot: Slot,

@@ -92,7 +92,7 @@ const SILENCE_MS = { 'asks-others': 250, reconnects: 50 } as const;
 const SWEEPS_PER_HALF_COMMAND = 4;
 /** The default of Redis (tcp-keepalive). */
 const KEEP_ALIVE_MS = 300_000;
-/** How often this node looks whether another one has died, if it has clients to tell. */
+/** How often this node looks whether another one has died; half as often without clients. */
 const DEATHS_MS = 250;
 
 /** Rejects with PORT_IN_USE, or with BAD_OPTION if this machine does not have the address. */
