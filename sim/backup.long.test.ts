@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { ByteReader } from '../src/base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../src/base/ids.ts';
 import { seedsFrom } from '../src/base/test-repeats.ts';
+import { fromMillis } from '../src/causality/hybrid-clock.ts';
 import type { Node } from '../src/node/node.ts';
 import {
   type Change,
@@ -13,7 +14,9 @@ import {
   readPart,
   type VersionVector,
 } from '../src/node/store.ts';
-import { LATEST, SIBLINGS, SimCluster } from './cluster.ts';
+import { KEYSPACES, LATEST, SIBLINGS, SimCluster } from './cluster.ts';
+import { LINEAR } from './linear-clients.ts';
+import { WALL_MS_AT_START } from './sim-clock.ts';
 import { SimWorld } from './sim-host.ts';
 
 const ALL = Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot);
@@ -27,7 +30,8 @@ class Site {
   /** By default replicas stay different until somebody reads them. */
   constructor(size: number, seed = 1, antiEntropyMs = 3_600_000) {
     this.world = new SimWorld(seed);
-    this.cluster = new SimCluster(this.world, size, { storage: {}, antiEntropyMs });
+    const keyspaces = [...KEYSPACES, LINEAR];
+    this.cluster = new SimCluster(this.world, size, { storage: {}, antiEntropyMs, keyspaces });
   }
 
   async open(): Promise<this> {
@@ -172,6 +176,25 @@ test('a restore of all undoes writes and deletes, and removes what is later', as
   await site.restore(saved, 'all', { name: 'n3' });
   deepEqual((await site.read('deleted'))[0], ['old']);
   deepEqual((await site.read('during'))[0], []);
+});
+
+test('a restore of all replaces linearizable keys whose terms are ahead of the clocks', async () => {
+  const site = await new Site(3).open();
+  const keyspace = LINEAR.number;
+  await site.put('{slot}changed', 'old', { keyspace });
+  const saved = await site.backup(keyspace);
+  const clocks = site.cluster.names.map((name) => site.world.node(name).quartz);
+  for (const name of site.cluster.names) site.cluster.crash(name);
+  for (const clock of clocks) clock.setSkew(3_600_000);
+  await site.open();
+  await site.world.runFor(2_000);
+  equal(await site.put('{slot}changed', 'new', { keyspace }), 'ok');
+  equal(await site.put('{slot}later', 'new', { keyspace }), 'ok');
+  const time = fromMillis(WALL_MS_AT_START + site.world.nowMs);
+  const restored = await site.restore(saved, 'all', { keyspace, time });
+  deepEqual(restored, { written: 1, deleted: 1, left: 0 });
+  deepEqual((await site.read('{slot}changed', keyspace))[0], ['old']);
+  deepEqual((await site.read('{slot}later', keyspace))[0], []);
 });
 
 test('a context from before a restore neither wins nor loses against what came back', async () => {

@@ -1,9 +1,13 @@
 // Hybrid time after restarts: a write that begins after another one was acknowledged wins, even if
 // the clock of the first coordinator was ahead and all nodes that knew its time have restarted.
+// Where the clocks are right, so is hybrid time.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { millisOf } from '../src/causality/hybrid-clock.ts';
 import { LATEST, SimCluster } from './cluster.ts';
+import { rolesIn, started } from './led-slot.ts';
+import { WALL_MS_AT_START } from './sim-clock.ts';
 import { SimWorld } from './sim-host.ts';
 
 const KEY = Buffer.from('k');
@@ -92,4 +96,25 @@ test('all restart, and a node that missed a write from a fast clock overwrites i
   await cluster.start();
   await cluster.put('n1', 'second');
   assert.deepEqual(await cluster.values(), ['second', 'second', 'second']);
+});
+
+test('terms of a linearizable keyspace do not put the times of other writes ahead', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  // Each new term is 16 seconds later than the one before.
+  for (let term = 0; term < 3; term++) {
+    const { leader } = await rolesIn(setting);
+    cluster.crash(leader);
+    await world.settle(cluster.start(leader));
+    await world.runFor(2_000);
+  }
+  const change = { kind: 'put', value: Buffer.from('now'), expiresAt: 0 } as const;
+  for (const name of cluster.names) {
+    const at = { keyspace: LATEST, key: Buffer.from(name) };
+    await world.settle(node(name).write({ ...at, change }));
+    const read = await world.settle(node(name).get(at));
+    assert.ok(read.kind === 'found' && read.values[0] !== undefined);
+    const aheadMs = millisOf(read.values[0].time) - WALL_MS_AT_START - world.nowMs;
+    assert.ok(aheadMs < 10, `${name} is ${aheadMs} ms ahead`);
+  }
 });

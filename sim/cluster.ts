@@ -213,7 +213,8 @@ export class SimCluster {
         ? joined(known, newcomer)
         : replaced(known, newcomer, { id: old.id, to: 'leaving' });
     }, asked);
-    if (outcome.kind !== 'decided') return false;
+    // An earlier request for the same member may be decided too, and may have started it.
+    if (outcome.kind !== 'decided' || this.#world.node(name).isUp) return false;
     const { configured: keyspaces } = this.#topology;
     this.#joined.set(name, new PlacedTopology({ ...outcome.topology, keyspaces }));
     if (!this.names.includes(name)) this.names.push(name);

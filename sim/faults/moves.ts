@@ -295,7 +295,7 @@ export class Moves {
 
   /** Stops the machines of members that have left in order. They must have nothing any more. */
   #dismissGone(): void {
-    const { cluster, history } = this.#parts;
+    const { cluster, history, world } = this.#parts;
     const { members } = cluster.topology;
     for (const member of members) {
       const { name } = member;
@@ -305,6 +305,8 @@ export class Moves {
       this.counts.left += 1;
       this.#begin(name, async () => {
         await cluster.stop(name, node);
+        // Nobody can tell what a rotten disk holds, and it does not join again.
+        if (world.node(name).directory.rottenNames().length > 0) return;
         const { objects } = await cluster.contents(name);
         if (objects.size > 0) {
           history.violations.push(`left behind: ${name} has left with [${[...objects.keys()]}]`);

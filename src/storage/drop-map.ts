@@ -136,8 +136,14 @@ export class DropMap {
     if (later.isEmpty) return this;
     const rows = later.#rows.map((row, keyspace) => {
       const own = this.#rows[keyspace];
-      const merged = row?.map((drop, slot) => (drop > sequence ? drop : (own?.[slot] ?? 0)));
-      return merged?.some((drop) => drop > 0) ? merged : undefined;
+      let merged = own;
+      for (let slot = 0; row !== undefined && slot < SLOT_COUNT; slot++) {
+        const drop = row[slot] as number;
+        if (drop <= sequence) continue;
+        if (merged === own) merged = own?.slice() ?? new Float64Array(SLOT_COUNT);
+        (merged as Row)[slot] = drop;
+      }
+      return merged;
     });
     return new DropMap(rows);
   }

@@ -293,14 +293,21 @@ export class SlotTable {
   }
 }
 
+/** Most tables are nearly empty, and a comparison passes over zeros much faster than a loop. */
+const EMPTY_STRETCH = Buffer.alloc(2048);
+
 /** Slots of which some word is not 0, in ascending order. */
-function usedSlots(words: Int32Array, wordsPerSlot: number): Uint16Array {
-  const slots = new Uint16Array(SLOT_COUNT);
-  let count = 0;
-  for (let at = 0; at < words.length; at++) {
-    if (words[at] === 0) continue;
-    const slot = Math.floor(at / wordsPerSlot);
-    if (count === 0 || slots[count - 1] !== slot) slots[count++] = slot;
+function usedSlots(words: Int32Array, wordsPerSlot: number): number[] {
+  const bytes = Buffer.from(words.buffer);
+  const slots: number[] = [];
+  for (let from = 0; from < bytes.length; from += EMPTY_STRETCH.length) {
+    const end = from + EMPTY_STRETCH.length;
+    if (EMPTY_STRETCH.compare(bytes, from, end) === 0) continue;
+    for (let at = from / 4; at < end / 4; at++) {
+      if (words[at] === 0) continue;
+      const slot = Math.floor(at / wordsPerSlot);
+      if (slot !== slots.at(-1)) slots.push(slot);
+    }
   }
-  return slots.subarray(0, count);
+  return slots;
 }

@@ -11,7 +11,8 @@
 //
 // What clients write while a restore runs stays. To tell it apart, a restore has a time: nothing is
 // written over a sibling that is later. If an attempt ended half way, its own siblings are later
-// too. They are known by their values.
+// too. They are known by their values. The times of a linearizable keyspace are no clock's: there
+// a key is changed only if it is still what the restore has seen.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -129,35 +130,31 @@ export class Restorer {
     const wanted = this.#valuesIn(pair);
     const lacking = wanted.filter((value) => !there.some((each) => isSame(each, value)));
     const isAlike = lacking.length === 0 && there.length === wanted.length;
-    if (present.siblings.some((sibling) => sibling.time > time)) {
+    const { context } = present;
+    const { isLinearizable } = this.#view.keyspace(at.keyspace);
+    const unchanged = { context, condition: 'unchanged' } as const;
+    if (!isLinearizable && present.siblings.some((sibling) => sibling.time > time)) {
       const isOurs = there.length > 0 && there.every((each) => wanted.some((v) => isSame(v, each)));
       if (!isOurs) return 'left';
       // An attempt ended before enough replicas had the value, or before all siblings were written.
-      const { context } = present;
-      if (wanted.length === 1) {
-        await this.#put(at, wanted[0] as Sibling, { context, condition: 'unchanged' });
-      }
+      if (wanted.length === 1) await this.#put(at, wanted[0] as Sibling, unchanged);
       for (const value of lacking) await this.#put(at, value, { context: EMPTY_VECTOR });
       return 'written';
     }
     if (isAlike || (extent === 'missing' && (there.length > 0 || wanted.length === 0))) {
       return 'left';
     }
+    const how = isLinearizable ? unchanged : { before: time };
     if (wanted.length === 0) {
       const { keyspace, key } = at;
       const change = { kind: 'delete' } as const;
-      const outcome = await this.#write({ keyspace, key, change, before: time });
+      const outcome = await this.#write({ keyspace, key, change, ...how });
       return isDone(outcome) ? 'deleted' : 'left';
     }
     if (wanted.length === 1) {
-      // Where each change is exact, it is made only if nothing has changed since this look.
-      const { isLinearizable } = this.#view.keyspace(at.keyspace);
-      const unchanged = { context: present.context, condition: 'unchanged' } as const;
-      const how = isLinearizable ? unchanged : { before: time };
       return (await this.#put(at, wanted[0] as Sibling, how)) ? 'written' : 'left';
     }
     // All of them replace what was there before, and none of them another one.
-    const { context } = present;
     for (const value of wanted) await this.#put(at, value, { context });
     return 'written';
   }

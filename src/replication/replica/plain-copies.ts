@@ -139,7 +139,7 @@ export class PlainCopies implements FoundCopy {
     if (!this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
     if (before === null || (before !== undefined && !isReplacedBy(before, incoming))) return 0;
-    replica.observeTime(incoming.time);
+    replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, incoming);
   }
 

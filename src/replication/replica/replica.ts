@@ -167,6 +167,14 @@ export class Replica {
     if (remote > this.#time) this.#time = observe(this.#time, remote, this.#clock.wallMs());
   }
 
+  /**
+   * The same for a copy that was written at `time`. In a linearizable keyspace that names a term,
+   * and terms that follow each other quickly are far ahead of all clocks (term-book.ts).
+   */
+  observeCopy({ isLinearizable }: Keyspace, time: HybridTime): void {
+    if (!isLinearizable) this.observeTime(time);
+  }
+
   /** The time of a new write of this node. */
   nextTime(): HybridTime {
     this.#time = tick(this.#time, this.#clock.wallMs());
@@ -300,7 +308,7 @@ export class Replica {
         return hasCounter(before) ? this.#counted(keyspace, before, sibling, {}) : sibling;
       },
       learn: ({ context, siblings }) => {
-        for (const { time } of siblings) this.observeTime(time);
+        for (const { time } of siblings) this.observeCopy(keyspace, time);
         this.learnContext(context);
       },
       put: (steps) => {
@@ -567,7 +575,7 @@ export class Replica {
     neededHints: readonly NeededHint[] = NO_HINTS,
   ): Merged {
     const theirs = decodeObject(incoming);
-    for (const sibling of theirs.siblings) this.observeTime(sibling.time);
+    for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
     this.learnContext(theirs.context);
     const ours = this.objectOf(at, stored?.value);
     const merged = resolved(keyspace, mergeObjects(ours, theirs));

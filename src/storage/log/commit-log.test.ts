@@ -90,10 +90,13 @@ test('a rejected write that nobody waits for ends no process', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   server.machine.directory.failNextSync(segmentName(1));
-  engine.write([put('a', 'x')]);
+  const { sequence } = engine.write([put('a', 'x')]);
   let unhandled = 0;
   const count = () => (unhandled += 1);
   process.on('unhandledRejection', count);
+  engine.whenDurable(sequence);
+  await server.world.runFor(100);
+  engine.whenDurable(sequence);
   await server.world.runFor(100);
   process.off('unhandledRejection', count);
   equal(engine.stats().state, 'poisoned');

@@ -221,7 +221,11 @@ export class CommitLog {
     assert(sequence <= this.#lastSequence, 'a sequence that was given out');
     if (sequence <= this.#durableSequence) return DONE;
     const batch = this.#queue.find((batch) => sequence <= batch.lastSequence);
-    return batch?.durable ?? Promise.reject(this.#refusal());
+    if (batch !== undefined) return batch.durable;
+    const refused = Promise.reject(this.#refusal());
+    // As with a batch, it ends no process if the caller fails before it waits for this.
+    refused.catch((reason) => reason);
+    return refused;
   }
 
   /**

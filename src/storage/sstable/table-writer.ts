@@ -43,7 +43,7 @@ export class TableWriter {
   readonly #index = new IndexWriter();
   readonly #filter: FilterWriter;
   /** Bytes that are built but not yet written to the file. */
-  readonly #out = new ByteWriter(WRITE_BYTES + 64 * 1024);
+  readonly #out = new ByteWriter();
   #written = 0;
   #isWriting = false;
   #firstKey: TableKey = Buffer.alloc(0);

@@ -112,7 +112,7 @@ export class ValueWriter {
   readonly #file: DiskFile;
   readonly #number: number;
   /** Bytes that are built but not yet written to the file. */
-  readonly #out = new ByteWriter(WRITE_BYTES + 64 * 1024);
+  readonly #out = new ByteWriter();
   #written = 0;
   #records = 0;
   #isWriting = false;
