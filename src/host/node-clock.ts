@@ -6,6 +6,7 @@
 // early sleeps again.
 //
 // `about` rounds to a time at which other such work is done too, and all of it shares one timer.
+// These are round times of the wall clock, at which calm nodes gossip as well.
 
 import type { Clock, Timer } from './host.ts';
 
@@ -50,7 +51,7 @@ function endTurn(run: () => void): void {
 
 /** `rounds`: the functions that wait, by the time when they are due. */
 function joinRound(rounds: Map<number, Set<() => void>>, ms: number, run: () => void): Timer {
-  const nowMs = performance.now();
+  const nowMs = performance.timeOrigin + performance.now();
   const stepMs = ROUND_MS * 2 ** Math.floor(Math.log2(ms / ROUND_MS));
   const dueMs = Math.round((nowMs + ms) / stepMs) * stepMs;
   const waiting = rounds.get(dueMs) ?? new Set();

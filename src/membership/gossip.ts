@@ -27,7 +27,7 @@ import { type GossipPreset, reachesAll } from './gossip-preset.ts';
 export const GOSSIP_TICK_MS = 100;
 
 /**
- * The same while a small cluster is calm, and so the shortest time between two of its rounds: an
+ * The same while a small cluster is calm, and so the usual time between two of its rounds: an
  * idle node spends more on waking up than on anything else.
  */
 const CALM_TICK_MS = 500;
@@ -130,9 +130,13 @@ export class Gossip {
     return this.#partners(nowMs).map((to) => this.#begin(to, { nowMs, wallMs }));
   }
 
-  /** Milliseconds after which tick() is to be called again. */
-  nextTickMs(nowMs: number): number {
-    return this.#isCalm(nowMs) ? CALM_TICK_MS : GOSSIP_TICK_MS;
+  /**
+   * Milliseconds after which tick() is to be called again. Calm nodes choose the same times of the
+   * wall clock, so that each wakes up once for its own round and for those of the others.
+   */
+  nextTickMs({ nowMs, wallMs }: Moment): number {
+    if (!this.#isCalm(nowMs)) return GOSSIP_TICK_MS;
+    return Math.max(CALM_TICK_MS - (wallMs % CALM_TICK_MS), CALM_TICK_MS - GOSSIP_TICK_MS);
   }
 
   /** Processes a message from `from` and returns the messages to send in reply. */

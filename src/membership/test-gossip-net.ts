@@ -107,7 +107,7 @@ export class GossipNet {
         index,
         node.tick(moment, () => this.#options.load ?? IDLE),
       );
-      this.#ticksMs[index] = this.nowMs + node.nextTickMs(this.nowMs);
+      this.#ticksMs[index] = this.nowMs + node.nextTickMs(moment);
     }
   }
 

@@ -91,7 +91,7 @@ export class GossipAgent {
       if (member !== map.self) this.#logChange(member);
     }
     if (nowMs - this.#warnedMs >= WARNINGS_MS) this.#logWarnings(nowMs);
-    const tickMs = map.members.length > 1 ? map.gossip.nextTickMs(nowMs) : LONE_TICK_MS;
+    const tickMs = map.members.length > 1 ? map.gossip.nextTickMs(moment) : LONE_TICK_MS;
     this.#timer = clock.after(tickMs, () => {
       const lateMs = Math.max(0, clock.monotonicMs() - nowMs - tickMs);
       this.#lateMs += (lateMs - this.#lateMs) * LATENESS_WEIGHT;

@@ -36,8 +36,6 @@ const REFUSALS_MAX = 20;
 /** Time limit of an answer, as a multiple of that of a request: it may have to read the disk. */
 const PATIENCE = 3;
 
-/** Consecutive slots that are copied from the same node. The next ones come from another. */
-const STRIPE_SLOTS = 256;
 /** About as many keys are asked for at once: an answer of small values is full then. */
 const KEYS_TOGETHER = 4_096;
 
@@ -77,7 +75,7 @@ export class SlotCopier {
   async run(): Promise<void> {
     const sources = this.#context.keyspaces.flatMap(({ number }) => {
       return [...this.#slotsBySource(number)].map(([member, slots]) => {
-        return this.#ordersFor(number, member, SlotSet.of(slots));
+        return this.#ordersFor(number, member, slots);
       });
     });
     const orders = await Promise.all(sources);
@@ -94,21 +92,27 @@ export class SlotCopier {
   }
 
   /** The slots that are being rebuilt, by the member from which they are to be copied. */
-  #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, Slot[]> {
+  #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, SlotSet> {
     const { peers, rebuild, view } = this.#context;
     const isAble = (member: MemberIndex) => {
       return member !== view.self && view.isAlive(member) && peers.takesDecrees(member) === true;
     };
-    const sources = new Map<MemberIndex, Slot[]>();
-    let [known, able]: [unknown, readonly MemberIndex[]] = [undefined, []];
-    for (const slot of rebuild.slotsIn(number)) {
-      const primaries = view.primaries(view.keyspace(number, slot), slot);
-      if (primaries !== known) [known, able] = [primaries, primaries.filter(isAble)];
-      const member = able[Math.floor(slot / STRIPE_SLOTS) % able.length];
-      if (member === undefined) continue;
-      const slots = sources.get(member) ?? [];
-      sources.set(member, slots);
-      slots.push(slot);
+    const sources = new Map<MemberIndex, SlotSet>();
+    let left = rebuild.slotsIn(number);
+    if (left.size === 0) return sources;
+    const able = Array.from({ length: view.memberCount }, (_, member) => member).filter(isAble);
+    const served = able.map((member) => {
+      return view.slotsWhere((slot) => {
+        return view.primaries(view.keyspace(number, slot), slot).includes(member);
+      });
+    });
+    // Each takes an equal share if it can. Then anybody takes what is left.
+    for (const share of [Math.ceil(left.size / able.length), left.size]) {
+      for (const [at, member] of able.entries()) {
+        const slots = left.intersection(served[at] as SlotSet).first(share);
+        if (slots.size > 0) sources.set(member, slots.union(sources.get(member) ?? SlotSet.NONE));
+        left = left.without(slots);
+      }
     }
     return sources;
   }
