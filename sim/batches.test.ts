@@ -250,6 +250,66 @@ test('the last of several puts in a pipeline stands, even if all are written aga
   await world.settle(cluster.closeAll());
 });
 
+/** Puts `value` through n1 in a batch that arrives 50 ms late, behind what n1 sends next. */
+async function overtakenPut(world: SimWorld, node: Node, value: string): Promise<PlainPipeline> {
+  const setDelay = (delayMsMin: number) => {
+    for (const to of ['n2', 'n3'])
+      world.network.setLink('n1', to, { delayMsMin, reorderChance: 1 });
+  };
+  setDelay(50);
+  const pipeline = new PlainPipeline(node);
+  assert.ok(pipeline.put(LATEST, 'k', value));
+  await world.runFor(1);
+  setDelay(0.1);
+  return pipeline;
+}
+
+async function textOfK(world: SimWorld, node: Node): Promise<string> {
+  const got = await world.settle(node.get({ keyspace: LATEST, key: Buffer.from('k'), r: 3 }));
+  return got.kind === 'found' ? String(got.values[0]?.value) : got.kind;
+}
+
+function putOfK(text: string): WriteRequest {
+  const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
+  return { keyspace: LATEST, key: Buffer.from('k'), change };
+}
+
+test('a put replaces what came before it, also if a write that does not overtakes it', async () => {
+  const world = new SimWorld(6);
+  const cluster = await readyCluster(world);
+  const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
+  world.node('n2').quartz.setSkew(120_000);
+  world.network.setLink('n2', 'n1', { delayMsMin: 200 });
+  assert.equal((await world.settle(n2.write(putOfK('before')))).kind, 'ok');
+  const pipeline = await overtakenPut(world, n1, 'put');
+  await world.settle(n1.write({ ...putOfK('hasty'), w: 1 }));
+  await world.settle(pipeline.done());
+  assert.equal(await textOfK(world, n2), 'put');
+  await world.settle(cluster.closeAll());
+});
+
+for (const isRepeated of [false, true]) {
+  const how = isRepeated ? 'was written again' : 'was confirmed';
+  test(`a put does not come back over the next of its pipeline, which ${how}`, async () => {
+    const world = new SimWorld(6);
+    const cluster = await readyCluster(world);
+    const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
+    if (isRepeated) {
+      world.network.setLink('n2', 'n1', { delayMsMin: 200 });
+      await world.settle(n2.write(putOfK('before')));
+    }
+    const pipeline = await overtakenPut(world, n1, 'first');
+    assert.ok(pipeline.put(LATEST, 'k', 'second'));
+    await world.runUntil(() => pipeline.isFinal(1));
+    assert.equal(pipeline.answers[1]?.kind, isRepeated ? 'corrected' : 'written');
+    assert.equal((await world.settle(n2.write(putOfK('third')))).kind, 'ok');
+    assert.ok(!pipeline.isFinal(0));
+    await world.settle(pipeline.done());
+    assert.equal(await textOfK(world, n2), 'third');
+    await world.settle(cluster.closeAll());
+  });
+}
+
 test('a read in a batch is as fresh as one alone', async () => {
   const world = new SimWorld(3);
   const cluster = await readyCluster(world);

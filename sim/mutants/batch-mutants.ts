@@ -72,9 +72,17 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a put of a batch is not repeated if an older write has a later time',
     file: 'src/replication/batch/put-batch.ts',
-    text: 'context: isReplaced ? EMPTY_VECTOR : context });',
+    text: 'context: contexts.get(index) ?? EMPTY_VECTOR });',
     becomes: 'context: EMPTY_VECTOR });',
     faultProfile: ['hasClockJumps', 'hasSlowNetwork'],
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a put of a batch is repeated although a later one has overtaken it',
+    file: 'src/replication/batch/put-batch.ts',
+    text: 'later: openPuts.laterThan(name, dot) });',
+    becomes: 'later: undefined });',
+    faultProfile: ['hasLossyNetwork', 'hasSlowNetwork'],
     load: MANY_PIPELINES,
   },
   {

@@ -2,19 +2,28 @@
 // one key without waiting, and the last one must stand. So if a put leaves its batch, because a
 // replica knew of other writes or is lost, only the last open put of that key becomes a write of
 // its own, which may be repeated. It replaces the earlier ones, and they share its outcome. Until
-// that is known, the batches take no request for the key.
+// that is known, the batches take no request for the key. A put also shares the outcome of a later
+// one that has overtaken it.
 
-import type { Dot } from '../../causality/dot.ts';
+import { compareDots, type Dot } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { WriteOutcome } from '../protocol/request.ts';
 import type { PutBatch } from './put-batch.ts';
+
+/** A put that has its outcome while earlier ones are open. */
+interface Overtaking {
+  readonly dot: Dot;
+  readonly outcome: Promise<WriteOutcome>;
+}
 
 export class OpenPuts {
   /** In the order in which they were begun. */
   readonly #batches = new Set<PutBatch>();
   /** The outcomes of the puts that have left their batches, by key. */
   readonly #resumed = new Map<string, Promise<WriteOutcome>>();
+  /** The last one of each key, in the order in which they ended. */
+  readonly #overtaking = new Map<string, Overtaking>();
 
   /** Dot of the first of all open puts. */
   #firstDot: Dot | undefined;
@@ -29,6 +38,36 @@ export class OpenPuts {
     this.#batches.delete(batch);
     this.#firstDot = undefined;
     for (const { firstDot } of this.#batches) this.#firstDot ??= firstDot;
+    for (const [name, { dot }] of this.#overtaking) {
+      if (this.#isOpenBefore(dot)) break;
+      this.#overtaking.delete(name);
+    }
+  }
+
+  /** Whether an earlier batch is open that may have puts of the same keys. */
+  hasOpenBefore(batch: PutBatch): boolean {
+    for (const earlier of this.#batches) {
+      if (earlier === batch) break;
+      if (earlier.hasPrimariesOf(batch)) return true;
+    }
+    return false;
+  }
+
+  /** To be called for a put that has its outcome, if earlier ones of its key may be open. */
+  noteEnded(name: string, put: Overtaking): void {
+    if (!this.#isOpenBefore(put.dot) || this.laterThan(name, put.dot) !== undefined) return;
+    this.#overtaking.delete(name);
+    this.#overtaking.set(name, put);
+  }
+
+  /** The outcome of a put of the key that came after the one with this dot, and has ended. */
+  laterThan(name: string, dot: Dot): Promise<WriteOutcome> | undefined {
+    const put = this.#overtaking.get(name);
+    return put !== undefined && compareDots(put.dot, dot) > 0 ? put.outcome : undefined;
+  }
+
+  #isOpenBefore(dot: Dot): boolean {
+    return this.#firstDot !== undefined && compareDots(this.#firstDot, dot) < 0;
   }
 
   /**
@@ -63,9 +102,12 @@ export class OpenPuts {
   }
 
   /** To be called for each put that becomes a write of its own, with its outcome. */
-  noteResumed(name: string, outcome: Promise<WriteOutcome>): void {
+  noteResumed(name: string, dot: Dot, outcome: Promise<WriteOutcome>): void {
     this.#resumed.set(name, outcome);
-    const end = () => this.#resumed.delete(name);
+    const end = () => {
+      this.#resumed.delete(name);
+      this.noteEnded(name, { dot, outcome });
+    };
     outcome.then(end, end);
   }
 

@@ -10,7 +10,7 @@ import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import type { Sibling, StoredObject } from '../../causality/siblings.ts';
-import { EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
+import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { ReplicationContext } from '../context.ts';
 import type { Coordinator } from '../coordinator.ts';
 import type { BatchItems } from '../protocol/batch-items.ts';
@@ -48,12 +48,8 @@ export interface BatchMeter<Kind> {
   end(kind: Kind | 'error', count: number, bytes: number, startMs: number): void;
 }
 
-/** A put that has left the batch. */
-interface Stray {
-  readonly dot: Dot;
-  /** Undefined if a later put of the key is written in its place. */
-  readonly write: ReplicatedWrite | undefined;
-}
+/** A put that has left the batch; undefined if a later put of the key is written in its place. */
+type Stray = ReplicatedWrite | undefined;
 
 /** What PlainCopies.put() has written. It is valid until the next put. */
 export type WrittenCopy = Pick<PlainCopies, 'written' | 'context'>;
@@ -140,6 +136,11 @@ export class PutBatch implements Question, PendingWrite {
     return this.#firstDot;
   }
 
+  hasPrimariesOf(other: PutBatch): boolean {
+    const [ours, theirs] = [this.#terms.primaries, other.#terms.primaries];
+    return ours === theirs || ours.every((member) => theirs.includes(member));
+  }
+
   /** Resolves when each put has its outcome, or has left the batch. */
   whenOver(): Promise<void> {
     this.#over ??= Promise.withResolvers();
@@ -201,12 +202,9 @@ export class PutBatch implements Question, PendingWrite {
       for (const { context } of answer.others) replica.learnContext(context);
       if (!this.#isDecided) this.#stray(answer.others.map(({ index }) => index));
       const contexts = new Map(answer.others.map(({ index, context }) => [index, context]));
-      for (const [index, { dot, write }] of this.#strays ?? []) {
+      for (const [index, write] of this.#strays ?? []) {
         // A replica that is not among the others knows nothing more than the put.
-        const context = contexts.get(index) ?? EMPTY_VECTOR;
-        // If this node has forgotten the later write, the replica may have ignored the put.
-        const isReplaced = hasLater(context, dot) && !replica.learnContext(context);
-        write?.onAnswer(member, { kind: 'stored', context: isReplaced ? EMPTY_VECTOR : context });
+        write?.onAnswer(member, { kind: 'stored', context: contexts.get(index) ?? EMPTY_VECTOR });
       }
       this.#confirmed.push(member);
       this.#quorum.addAck(member);
@@ -218,7 +216,7 @@ export class PutBatch implements Question, PendingWrite {
         const { replica, view } = context;
         replica.addHints(view.nodeNumber(member), keysIn(keyspace, this.items));
       }
-      for (const { write } of this.#strays?.values() ?? []) write?.onAnswer(member, answer);
+      for (const write of this.#strays?.values() ?? []) write?.onAnswer(member, answer);
       this.#lost.push(member);
       this.#quorum.addFailure(member);
     }
@@ -228,7 +226,7 @@ export class PutBatch implements Question, PendingWrite {
   /** The local disk has not answered in time: each put reports for itself what it has reached. */
   giveUp(): void {
     this.#stray(this.#numbers.keys());
-    for (const { write } of this.#strays?.values() ?? []) write?.giveUp();
+    for (const write of this.#strays?.values() ?? []) write?.giveUp();
   }
 
   #countOwn(isDurable: boolean): void {
@@ -267,6 +265,7 @@ export class PutBatch implements Question, PendingWrite {
   /** W copies of all puts that are still in the batch are durable. */
   #confirm(): void {
     this.#isDecided = true;
+    if (this.#parts.openPuts.hasOpenBefore(this)) this.#noteOvertaking();
     this.#end();
     const strays = this.#strays;
     const count = this.#numbers.length;
@@ -276,6 +275,16 @@ export class PutBatch implements Question, PendingWrite {
     }
     const confirmed = count - (strays?.size ?? 0);
     if (confirmed > 0) this.#count('ok', confirmed);
+  }
+
+  #noteOvertaking(): void {
+    for (const { index, key, value } of this.#read()) {
+      if (this.#strays?.has(index)) continue;
+      const object = decodeObject(value.view());
+      const known = { dot: siblingIn(object).dot, context: object.context, previous: undefined };
+      const outcome = Promise.resolve({ kind: 'ok', ...known, receipt: this.receipt } as const);
+      this.#parts.openPuts.noteEnded(nameOf(key), { dot: known.dot, outcome });
+    }
   }
 
   /** Takes all values for equally long. The last puts get the bytes that are left. */
@@ -301,16 +310,17 @@ export class PutBatch implements Question, PendingWrite {
       for (const item of this.#read()) if (wanted.has(item.index)) this.#resume(item);
       return;
     }
-    const names = new Map<number, string>();
-    for (const { key, index } of this.#read()) if (wanted.has(index)) names.set(index, nameOf(key));
-    openPuts.resume(names.values());
-    for (const item of this.#read()) {
-      const { index } = item;
-      const name = names.get(index);
-      if (name === undefined || this.#strays?.has(index)) continue;
-      const { dot } = siblingIn(decodeObject(item.value.view()));
-      this.#addStray(index, { dot, write: undefined });
-      const shared = openPuts.outcomeOf(name) as Promise<WriteOutcome>;
+    const puts = [];
+    for (const { index, key, value } of this.#read()) {
+      if (!wanted.has(index)) continue;
+      const [name, { dot }] = [nameOf(key), siblingIn(decodeObject(value.view()))];
+      puts.push({ index, name, dot, later: openPuts.laterThan(name, dot) });
+    }
+    openPuts.resume(puts.filter(({ later }) => later === undefined).map(({ name }) => name));
+    for (const { index, name, dot, later } of puts) {
+      if (this.#strays?.has(index)) continue;
+      this.#addStray(index, undefined);
+      const shared = later ?? (openPuts.outcomeOf(name) as Promise<WriteOutcome>);
       this.#correctWith(
         index,
         shared.then((outcome) => (outcome.kind === 'ok' ? { ...outcome, dot } : outcome)),
@@ -336,11 +346,11 @@ export class PutBatch implements Question, PendingWrite {
     const { need, primaries: holders } = this.#terms;
     const sent = { need, holders, deadlineMs: this.deadlineMs };
     const { write, outcome } = this.#parts.coordinator.resumePut(request, minted, sent);
-    this.#addStray(index, { dot, write });
+    this.#addStray(index, write);
     for (const member of this.#confirmed) write.onAnswer(member, { kind: 'stored', context });
     for (const member of this.#lost) write.onAnswer(member, { kind: 'lost', wasSent: true });
     if (this.#isDecided) return;
-    this.#parts.openPuts.noteResumed(nameOf(key), outcome);
+    this.#parts.openPuts.noteResumed(nameOf(key), dot, outcome);
     this.#correctWith(index, outcome);
   }
 
@@ -389,9 +399,4 @@ const NO_DOT: Dot = { actor: 0 as Actor, counter: Number.POSITIVE_INFINITY };
 
 function siblingIn({ siblings }: StoredObject): Sibling {
   return siblings[0] as Sibling;
-}
-
-/** Whether the context has a later write of the same node, which has replaced the put. */
-function hasLater(context: VersionVector, { actor, counter }: Dot): boolean {
-  return context.some((entry) => entry.actor === actor && entry.counter > counter);
 }
