@@ -92,8 +92,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a drop hides writes that came after it',
     file: 'src/storage/drop-map.ts',
-    text: '(row[place % SLOT_COUNT] as number) > sequence',
-    becomes: '(row[place % SLOT_COUNT] as number) > sequence - 3',
+    text: 'this.#sequenceOf(placeOf(key)) > sequence',
+    becomes: 'this.#sequenceOf(placeOf(key)) > sequence - 3',
   },
   {
     name: 'the manifest forgets drops that tables still need',

@@ -283,6 +283,12 @@ export class ClusterMap implements ClusterView {
     this.#strays.set(member, this.#clock.monotonicMs());
   }
 
+  hasClients(): boolean {
+    return this.present.some((member) => {
+      return this.isAlive(member) && this.gossip.heartbeat(member).load.requestsPerSecond > 0;
+    });
+  }
+
   isSlow(member: MemberIndex): boolean {
     return this.gossip.detector.isSlow(member);
   }

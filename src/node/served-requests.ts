@@ -3,7 +3,7 @@
 // status`, the metrics and the Redis server all use this function, so they always agree.
 
 import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
+import { isPlainDatabase, type Keyspace } from '../replication/protocol/keyspace.ts';
 import {
   counts,
   type QuorumRequirement,
@@ -40,7 +40,10 @@ export function servedRequests(topology: PlacedTopology, view: MemberView): Serv
   const writes: boolean[] = [];
   let hasQuorum = true;
   for (const layout of topology.layouts) {
+    // Databases without a configuration are all alike.
+    const database = layout.keyspaces.find(isPlainDatabase);
     for (const keyspace of layout.keyspaces) {
+      if (isPlainDatabase(keyspace) && keyspace !== database) continue;
       const needOfReads = usualRequirement(keyspace, 'R', view.home);
       const needOfWrites = usualRequirement(keyspace, 'W', view.home);
       for (const list of layout.listsOf(keyspace)) {

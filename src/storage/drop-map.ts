@@ -2,12 +2,10 @@
 // dropped. An entry that is older than the last drop of its slot is hidden, in memtables and tables
 // alike.
 //
-//   keyspace 0   0 0 0 812 812 812 0 … 0        8 bytes a slot, 128 KiB for a keyspace with drops
-//   keyspace 5   901 901 901 … 901
+//   places 3 to 5: 812 · places 81,920 to 98,303: 901
 //
-// So checking an entry costs one look-up, however many drops there were, and their number is not
-// limited. LevelDB's descendants store range tombstones in their tables instead, and must split and
-// sort them for each read; they have to, because they can delete any range of keys.
+// Slots are dropped in ranges, and a later drop replaces an earlier one. So checking an entry costs
+// a binary search among some ranges that do not overlap, however many drops there were.
 //
 // A map is immutable: a reader keeps the one that it started with. Places are those of
 // key-region.ts: keyspace · 2^14 + slot.
@@ -24,37 +22,42 @@ export interface Drop extends SlotRange {
 
 type TableExtent = Pick<TableInfo, 'firstKey' | 'lastKey' | 'sequenceMax'>;
 
-/** Sequence of the last drop of each slot. */
-type Row = Float64Array;
+/** Places of one keyspace whose last drop has this sequence. */
+interface Run extends Span {
+  readonly sequence: number;
+}
 
 export class DropMap {
-  /** By keyspace; undefined for a keyspace without drops. */
-  readonly #rows: readonly (Row | undefined)[];
+  /** Ascending, and without overlaps. */
+  readonly #runs: readonly Run[];
   readonly isEmpty: boolean;
 
   /** Other files build maps with `NO_DROPS.with()`. */
-  constructor(rows: readonly (Row | undefined)[] = []) {
-    this.#rows = rows;
-    this.isEmpty = rows.every((row) => row === undefined);
+  constructor(runs: readonly Run[] = []) {
+    this.#runs = runs;
+    this.isEmpty = runs.length === 0;
   }
 
   /** Sequence of the slot's last drop; 0 if there is none. */
   sequenceAt({ keyspace, slot }: Pick<EngineKey, 'keyspace' | 'slot'>): number {
-    return this.isEmpty ? 0 : (this.#rows[keyspace]?.[slot] ?? 0);
+    return this.isEmpty ? 0 : this.#sequenceOf(keyspace * SLOT_COUNT + slot);
   }
 
   /** Whether a drop hides the entry of `key` with this sequence. */
   hides(key: TableKey, sequence: number): boolean {
-    return !this.isEmpty && this.#after(placeOf(key), sequence);
+    return !this.isEmpty && this.#sequenceOf(placeOf(key)) > sequence;
   }
 
   /**
    * First place of the span without a drop after `sequence`; the end of the span if all have one.
    */
   firstKept(span: Span, sequence: number): number {
-    if (this.isEmpty) return span.from;
     let place = span.from;
-    while (place < span.to && this.#after(place, sequence)) place += 1;
+    for (let at = firstEndingAfter(this.#runs, place); place < span.to; at++) {
+      const run = this.#runs[at];
+      if (run === undefined || run.from > place || run.sequence <= sequence) break;
+      place = Math.min(run.to, span.to);
+    }
     return place;
   }
 
@@ -64,21 +67,19 @@ export class DropMap {
    */
   hidesTable(table: TableExtent, isWritten = (_: KeyspaceNumber) => true): boolean {
     if (this.isEmpty) return false;
-    const span = spanOf(table);
-    for (let number = keyspaceOf(span.from); number <= keyspaceOf(span.to - 1); number++) {
-      const keyspace = number as KeyspaceNumber;
-      if (isWritten(keyspace) && this.shownSlots(table, keyspace).length > 0) return false;
-    }
-    return true;
+    return partsOf(spanOf(table)).every((part) => {
+      return (
+        !isWritten(keyspaceOf(part.from)) || this.firstKept(part, table.sequenceMax) === part.to
+      );
+    });
   }
 
   /** Slots of the keyspace in which the table may have visible entries. */
   shownSlots(table: TableExtent, keyspace: KeyspaceNumber): Slot[] {
-    const { from, to } = slotsWithin(spanOf(table), keyspace);
-    const row = this.#rows[keyspace];
+    const { from, to } = partIn(spanOf(table), keyspace);
     const slots: Slot[] = [];
-    for (let slot = from as Slot; slot < to; slot++) {
-      if (((row?.[slot] as number | undefined) ?? 0) <= table.sequenceMax) slots.push(slot);
+    for (let place = from; place < to; place++) {
+      if (this.#sequenceOf(place) <= table.sequenceMax) slots.push(slotAt(place));
     }
     return slots;
   }
@@ -89,103 +90,126 @@ export class DropMap {
    */
   hiddenShare(table: TableInfo): number {
     const span = spanOf(table);
-    let hidden = 0;
-    let all = 0;
-    this.#eachIn(span, (row, slot) => {
-      all += 1;
-      if ((row[slot] as number) > table.droppedUpTo) hidden += 1;
+    const counted = partsOf(span).filter(({ from, to }) => {
+      const next = this.#runs[firstEndingAfter(this.#runs, from - slotAt(from))];
+      const hasDrops = next !== undefined && keyspaceOf(next.from) === keyspaceOf(from);
+      return hasDrops || from === span.from || to === span.to;
     });
-    for (const keyspace of new Set([keyspaceOf(span.from), keyspaceOf(span.to - 1)])) {
-      const { from, to } = slotsWithin(span, keyspace);
-      if (this.#rows[keyspace] === undefined) all += to - from;
-    }
-    return hidden / all;
+    return placesIn(this.#within(span, table.droppedUpTo)) / placesIn(counted);
   }
 
   /** Adds drops. Each must be later than all earlier drops of the same slots. */
   with(drops: readonly Drop[]): DropMap {
-    if (drops.length === 0) return this;
-    const rows = [...this.#rows];
-    for (const { keyspace, fromSlot, toSlot, sequence } of drops) {
-      const before = this.#rows[keyspace];
-      const isOwn = rows[keyspace] !== before;
-      if (!isOwn) rows[keyspace] = before?.slice() ?? new Float64Array(SLOT_COUNT);
-      rows[keyspace]?.fill(sequence, fromSlot, toSlot + 1);
-    }
-    return new DropMap(rows);
+    return this.#coveredBy(
+      drops.map(({ keyspace, fromSlot, toSlot, sequence }) => {
+        const first = keyspace * SLOT_COUNT;
+        return { from: first + fromSlot, to: first + toSlot + 1, sequence };
+      }),
+    );
   }
 
   /** The drops that still hide entries of one of the tables. */
   neededBy(tables: readonly TableInfo[]): DropMap {
     if (this.isEmpty) return this;
-    const rows: (Row | undefined)[] = [];
-    for (const table of tables) {
-      this.#eachIn(spanOf(table), (row, slot, keyspace) => {
-        const sequence = row[slot] as number;
-        if (sequence <= table.droppedUpTo) return;
-        const needed = rows[keyspace] ?? new Float64Array(SLOT_COUNT);
-        needed[slot] = sequence;
-        rows[keyspace] = needed;
-      });
-    }
-    return new DropMap(rows);
+    const needed = tables.flatMap((table) => this.#within(spanOf(table), table.droppedUpTo));
+    return NO_DROPS.#coveredBy(needed);
   }
 
   /** Adds the drops of `later` that come after `sequence`; `later` must include this map. */
   withLater(later: DropMap, sequence: number): DropMap {
-    if (later.isEmpty) return this;
-    const rows = later.#rows.map((row, keyspace) => {
-      const own = this.#rows[keyspace];
-      let merged = own;
-      for (let slot = 0; row !== undefined && slot < SLOT_COUNT; slot++) {
-        const drop = row[slot] as number;
-        if (drop <= sequence) continue;
-        if (merged === own) merged = own?.slice() ?? new Float64Array(SLOT_COUNT);
-        (merged as Row)[slot] = drop;
-      }
-      return merged;
-    });
-    return new DropMap(rows);
+    return this.#coveredBy(later.#runs.filter((run) => run.sequence > sequence));
   }
 
   /** The map as the smallest list of drops, ordered by keyspace and slot. */
   drops(): Drop[] {
-    const drops: Drop[] = [];
-    for (const [keyspace, row] of this.#rows.entries()) {
-      for (let from = 0, to = 0; row !== undefined && from < SLOT_COUNT; from = to) {
-        const sequence = row[from] as number;
-        while (to < SLOT_COUNT && row[to] === sequence) to += 1;
-        if (sequence === 0) continue;
-        const range = { fromSlot: from as Slot, toSlot: (to - 1) as Slot };
-        drops.push({ keyspace: keyspace as KeyspaceNumber, ...range, sequence });
-      }
-    }
-    return drops;
+    return this.#runs.map(({ from, to, sequence }) => {
+      return {
+        keyspace: keyspaceOf(from),
+        fromSlot: slotAt(from),
+        toSlot: slotAt(to - 1),
+        sequence,
+      };
+    });
   }
 
-  #after(place: number, sequence: number): boolean {
-    const row = this.#rows[keyspaceOf(place)];
-    return row !== undefined && (row[place % SLOT_COUNT] as number) > sequence;
+  #sequenceOf(place: number): number {
+    const run = this.#runs[firstEndingAfter(this.#runs, place)];
+    return run !== undefined && run.from <= place ? run.sequence : 0;
   }
 
-  /** Visits the slots of the span, except those of keyspaces without drops. */
-  #eachIn(span: Span, visit: (row: Row, slot: number, keyspace: number) => void): void {
-    for (const [keyspace, row] of this.#rows.entries()) {
-      if (row === undefined) continue;
-      const { from, to } = slotsWithin(span, keyspace);
-      for (let slot = from; slot < to; slot++) visit(row, slot, keyspace);
+  /** The parts of the span with drops after the sequence `after`. */
+  #within(span: Span, after: number): Run[] {
+    const parts: Run[] = [];
+    for (let at = firstEndingAfter(this.#runs, span.from); at < this.#runs.length; at++) {
+      const { from, to, sequence } = this.#runs[at] as Run;
+      if (from >= span.to) break;
+      if (sequence <= after) continue;
+      parts.push({ from: Math.max(from, span.from), to: Math.min(to, span.to), sequence });
     }
+    return parts;
+  }
+
+  /** Lays the runs over this map, one after the other. */
+  #coveredBy(later: readonly Run[]): DropMap {
+    if (later.length === 0) return this;
+    const runs = [...this.#runs];
+    for (const run of later) {
+      const first = firstEndingAfter(runs, run.from);
+      let end = first;
+      while (end < runs.length && (runs[end] as Run).from < run.to) end += 1;
+      const covered = runs.slice(first, end);
+      const [head = run, tail = run] = [covered[0], covered.at(-1)];
+      const parts = [{ ...head, to: run.from }, run, { ...tail, from: run.to }];
+      runs.splice(first, end - first, ...parts.filter(({ from, to }) => from < to));
+    }
+    return new DropMap(joined(runs));
   }
 }
 
-function keyspaceOf(place: number): number {
-  return Math.floor(place / SLOT_COUNT);
+/** Index of the run that has the place, or else of the next one. */
+function firstEndingAfter(runs: readonly Run[], place: number): number {
+  let low = 0;
+  for (let high = runs.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((runs[middle] as Run).to <= place) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
-/** The slots of `keyspace` that the span covers, as a half-open range. */
-function slotsWithin({ from, to }: Span, keyspace: number): Span {
+/** Makes one run of neighbours with the same keyspace and sequence. */
+function joined(runs: readonly Run[]): Run[] {
+  const all: Run[] = [];
+  for (const run of runs) {
+    const last = all.at(-1);
+    const goesOn = last?.to === run.from && last.sequence === run.sequence && slotAt(run.from) > 0;
+    if (goesOn) all[all.length - 1] = { ...last, to: run.to };
+    else all.push(run);
+  }
+  return all;
+}
+
+function keyspaceOf(place: number): KeyspaceNumber {
+  return Math.floor(place / SLOT_COUNT) as KeyspaceNumber;
+}
+
+function slotAt(place: number): Slot {
+  return (place % SLOT_COUNT) as Slot;
+}
+
+function placesIn(spans: readonly Span[]): number {
+  return spans.reduce((sum, { from, to }) => sum + to - from, 0);
+}
+
+function partIn({ from, to }: Span, keyspace: number): Span {
   const first = keyspace * SLOT_COUNT;
-  return { from: Math.max(from - first, 0), to: Math.min(to - first, SLOT_COUNT) };
+  return { from: Math.max(from, first), to: Math.min(to, first + SLOT_COUNT) };
+}
+
+/** One part for each keyspace. */
+function partsOf(span: Span): Span[] {
+  const [first, last] = [keyspaceOf(span.from), keyspaceOf(span.to - 1)];
+  return Array.from({ length: last + 1 - first }, (_, at) => partIn(span, first + at));
 }
 
 export const NO_DROPS = new DropMap();

@@ -9,6 +9,7 @@
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { Disk, DiskFile, JobPace } from '../host/host.ts';
+import { PACE_BYTES } from './compaction/paced-job.ts';
 import { type Drop, NO_DROPS } from './drop-map.ts';
 import { type ArenaImage, RecordArena } from './memtable/record-arena.ts';
 import { sortKeys } from './memtable/slot-orders.ts';
@@ -76,6 +77,7 @@ async function writeTable(
   const options = { compression: false, expectedEntries: sorted.count };
   const writer = new TableWriter(file, number, options);
   let entries = 0;
+  let unpaced = 0;
   for (const keys of sorted.slots()) {
     for (const key of keys) {
       const entry = arena.entryAt(key);
@@ -85,6 +87,11 @@ async function writeTable(
       const kept = isLarge ? pointing(entry, await large.put(entry.value)) : entry;
       const writing = writer.add(kept);
       if (writing !== undefined) await writing;
+      unpaced += entry.key.length + entry.value.length;
+      if (unpaced >= PACE_BYTES) {
+        await pace.spend(unpaced);
+        unpaced = 0;
+      }
       if (pace.isCancelled) return undefined;
     }
   }

@@ -13,8 +13,9 @@
 // here: step 3 is repeated until it succeeds.
 
 import { hasCode, messageOf } from '../base/errors.ts';
-import type { Host, Job } from '../host/host.ts';
+import type { Host } from '../host/host.ts';
 import { BackgroundLoop } from './background-loop.ts';
+import { type PacedJob, startPacedJob } from './compaction/paced-job.ts';
 import type { FlushJob, FlushResult } from './flush-job.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import type { MemtableStack, SealedMemtable } from './memtable/memtable-stack.ts';
@@ -40,6 +41,8 @@ export interface FlusherParts {
   readonly tables: TableStore;
   /** Values of this length or more go into a value file. */
   readonly largeValueBytes: number;
+  /** See PacedOrder. */
+  readonly leastPace: () => number;
   /** Called in the same turn of the event loop in which a table replaces a memtable. */
   readonly onFlushed: () => void;
 }
@@ -54,7 +57,7 @@ export class Flusher {
    * not installed yet.
    */
   #written: readonly TableInfo[] | undefined;
-  #current: Job | undefined;
+  #current: PacedJob | undefined;
   #flushes = 0;
   #bytesWritten = 0;
 
@@ -135,7 +138,8 @@ export class Flusher {
 
   /** Rejects as runFlush() does, with JOB_FAILED when its thread died, or with CLOSED. */
   async #run(order: FlushJob): Promise<readonly TableInfo[]> {
-    this.#current = this.#parts.host.jobs.start('flush', order);
+    const { host, leastPace } = this.#parts;
+    this.#current = startPacedJob(host, { name: 'flush', order, leastPace });
     try {
       const result = (await this.#current.done) as FlushResult;
       if (result.kind === 'cancelled') throw engineClosed();

@@ -12,6 +12,7 @@ import type { KvorumError } from '../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { DiskLock, Host, Timer } from '../host/host.ts';
 import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
+import { paceOfWrites } from './compaction/paced-job.ts';
 import type {
   Change,
   DigestTable,
@@ -115,12 +116,17 @@ export class LogStructuredEngine implements Engine {
       hasRoomFor: (bytes) => recovered.space.hasRoomFor(bytes),
     });
     this.#view = this.#currentView();
+    const writePace = paceOfWrites(host.clock, () => this.#log.stats().logBytesWritten);
+    const leastPaceUnless = (isBehind: () => boolean) => () => {
+      return isBehind() || recovered.space.isLow ? Number.POSITIVE_INFINITY : writePace();
+    };
     this.#flusher = new Flusher({
       host,
       memtables: this.#memtables,
       tables: this.#tables,
       log: this.#log,
       largeValueBytes: limits.largeValueBytes,
+      leastPace: leastPaceUnless(() => this.#memtables.sealedCount + this.#memtables.fill >= 1.5),
       onFlushed: () => {
         this.#renewView();
         this.#compactor.poke();
@@ -132,7 +138,7 @@ export class LogStructuredEngine implements Engine {
       options: limits.compaction,
       bytesMax: () => recovered.space.compactionBytesMax,
       isSpaceLow: () => recovered.space.isLow,
-      isBehind: () => this.#tables.set.level0.length >= LEVEL0_TABLES_LATE,
+      leastPace: leastPaceUnless(() => this.#tables.set.level0.length >= LEVEL0_TABLES_LATE),
       onCompacted: () => this.#renewView(),
     });
     this.#scrubber = new Scrubber({

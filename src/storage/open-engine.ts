@@ -193,7 +193,7 @@ function nextIncarnation(
   return maybeRenewIdentity(host, before, before.incarnation);
 }
 
-export interface ReplayOverflowParts extends Omit<FlusherParts, 'log' | 'onFlushed'> {
+export interface ReplayOverflowParts extends Omit<FlusherParts, 'log' | 'onFlushed' | 'leastPace'> {
   /** First segment that the manifest needs. */
   readonly firstSegment: number;
 }
@@ -217,7 +217,13 @@ export class ReplayOverflow {
   constructor(parts: ReplayOverflowParts) {
     this.#parts = parts;
     this.#log = new ReplayedLog(parts.firstSegment);
-    this.#flusher = new Flusher({ ...parts, log: this.#log, onFlushed: () => undefined });
+    const leastPace = () => Number.POSITIVE_INFINITY;
+    this.#flusher = new Flusher({
+      ...parts,
+      log: this.#log,
+      leastPace,
+      onFlushed: () => undefined,
+    });
   }
 
   /**

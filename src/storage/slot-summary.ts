@@ -77,9 +77,11 @@ const COUNT_MAX = 2 ** 31 - 1;
  */
 export class SlotCounts {
   readonly #table: SlotTable;
+  #total: number;
 
-  constructor(table = new SlotTable(1)) {
+  constructor(table = new SlotTable(1), total = 0) {
     this.#table = table;
+    this.#total = total;
   }
 
   of(keyspace: KeyspaceNumber, slot: Slot): number {
@@ -92,23 +94,24 @@ export class SlotCounts {
   }
 
   total(): number {
-    let total = 0;
-    for (const counts of this.#table.all()) for (const count of counts) total += count;
-    return total;
+    return this.#total;
   }
 
   grow({ keyspace, slot }: Omit<EngineKey, 'key'>, growth: Growth): void {
     const counts = this.#table.wordsToChange(keyspace);
-    if (growth === 0) return;
-    counts[slot] = Math.max(0, (counts[slot] as number) + growth);
+    if (growth === 0 || (growth < 0 && counts[slot] === 0)) return;
+    counts[slot] = (counts[slot] as number) + growth;
+    this.#total += growth;
   }
 
   clear(range: SlotRange): void {
+    const counts = this.#table.words(range.keyspace)?.subarray(range.fromSlot, range.toSlot + 1);
+    this.#total -= counts?.reduce((sum, count) => sum + count, 0) ?? 0;
     this.#table.clear(range);
   }
 
   copy(): SlotCounts {
-    return new SlotCounts(this.#table.copy());
+    return new SlotCounts(this.#table.copy(), this.#total);
   }
 
   writeTo(writer: ByteWriter): void {
@@ -117,7 +120,12 @@ export class SlotCounts {
 
   /** Throws BAD_BYTES. */
   static readFrom(reader: ByteReader): SlotCounts {
-    return new SlotCounts(SlotTable.readFrom(reader, 1, readCount));
+    let total = 0;
+    const table = SlotTable.readFrom(reader, 1, (_, counts, at) => {
+      readCount(reader, counts, at);
+      total += counts[at] as number;
+    });
+    return new SlotCounts(table, total);
   }
 }
 
@@ -240,11 +248,6 @@ export class SlotTable {
   clear({ keyspace, fromSlot, toSlot }: SlotRange): void {
     const width = this.#wordsPerSlot;
     this.#words[keyspace]?.fill(0, width * fromSlot, width * (toSlot + 1));
-  }
-
-  /** Yields the words of each keyspace. */
-  *all(): Generator<Int32Array> {
-    for (const words of this.#words) if (words !== undefined) yield words;
   }
 
   copy(): SlotTable {

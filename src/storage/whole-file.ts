@@ -2,7 +2,7 @@
 // Replacing writes NAME.new, syncs it, renames it to NAME and syncs the directory. So after a crash
 // NAME has either the old content or the new one, never a mixture, and it is never missing.
 
-import type { Disk } from '../host/host.ts';
+import type { Disk, DiskFile } from '../host/host.ts';
 
 /** Resolves with undefined if the file does not exist. */
 export async function readWhole(disk: Disk, name: string): Promise<Buffer | undefined> {
@@ -41,4 +41,17 @@ async function writeNew(disk: Disk, name: string, bytes: Buffer): Promise<string
     await file.close();
   }
   return newName;
+}
+
+/** What a disk writes in a few milliseconds. */
+const SYNC_BYTES = 2 * 1024 * 1024;
+
+/**
+ * Appends to a large file, and syncs it now and then. If all of it were synced at its end, the
+ * commit log would wait for the disk as long as that takes.
+ */
+export async function appendInSteps(file: DiskFile, bytes: Buffer): Promise<void> {
+  const stepsBefore = Math.floor(file.size() / SYNC_BYTES);
+  await file.append(bytes);
+  if (Math.floor(file.size() / SYNC_BYTES) > stepsBefore) await file.sync();
 }

@@ -196,8 +196,9 @@ test('a slot that the other side cannot read does not stop the repair of the oth
   const { result, traffic } = await pair.compare(false);
   deepEqual(pair.moved, { sent: names.length - 1, fetched: 0 });
   deepEqual([[...result.lacking], [...result.outOfSync]], [[damaged], [damaged]]);
-  // Forty slots form three groups. A group with a damaged slot takes three requests.
-  ok(traffic.messages <= 2 * (3 + 5 + names.length), `${traffic.messages} messages`);
+  // Five questions find the forty slots, which form three groups. A group with a damaged slot takes
+  // three requests.
+  ok(traffic.messages <= 2 * (5 + 5 + names.length), `${traffic.messages} messages`);
 });
 
 test('an old copy is given up for a deletion that the other side has purged', async () => {

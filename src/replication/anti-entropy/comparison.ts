@@ -83,6 +83,12 @@ const CONFIRM_MS = 500;
  */
 const GROUPS_AT_ONCE = 4;
 
+/**
+ * The slots that one question is about. If all of them differ, each side works on it for a
+ * millisecond or two, and requests wait meanwhile.
+ */
+const SLOTS_ASKED_MAX = 1_024;
+
 /** The slots that differ, each with its two digests in the form `ours theirs`. */
 type Differing = ReadonlyMap<Slot, string>;
 
@@ -257,7 +263,7 @@ export class Comparison {
     const outOfSync = new Set(left);
     let differing = left.size;
     let isComplete = true;
-    await fanOut(groupsOf(slots), GROUPS_AT_ONCE, async (group) => {
+    await fanOut(groupsOf(slots, SLOTS_TOGETHER), GROUPS_AT_ONCE, async (group) => {
       const outcomes = await this.#repairGroup(compared, group);
       for (const [slot] of group) {
         const exchanged = outcomes.get(slot);
@@ -306,29 +312,35 @@ export class Comparison {
     const all = new Map<Slot, string>();
     let told = nodes;
     for (let turn = 0; turn < TURNS_MAX && told.length > 0; turn++) {
-      shared.refresh(engine);
-      const request = { ...asked, nodes: told.map((node) => shared.digestsOf(node)) };
-      const answer = await answerOf(peers, member, request, requestMs);
-      const isUnknown = answer.kind === 'refused' && answer.code === 'NO_SUCH_KEYSPACE';
-      if (isUnknown && isPlainDatabase(keyspace)) return 'not-there';
-      if (answer.kind !== 'digests') return undefined;
-      shared.refresh(engine);
-      const { next, differing } = treeDiffOf(shared, answer.nodes);
-      for (const [slot, digests] of differing) {
-        if (slot >= fromSlot && slot <= toSlot) all.set(slot, digests);
+      const below: TreeNode[] = [];
+      for (const some of questionsAbout(told)) {
+        shared.refresh(engine);
+        const request = { ...asked, nodes: some.map((node) => shared.digestsOf(node)) };
+        const answer = await answerOf(peers, member, request, requestMs);
+        const isUnknown = answer.kind === 'refused' && answer.code === 'NO_SUCH_KEYSPACE';
+        if (isUnknown && isPlainDatabase(keyspace)) return 'not-there';
+        if (answer.kind !== 'digests') return undefined;
+        shared.refresh(engine);
+        const { next, differing } = treeDiffOf(shared, answer.nodes);
+        for (const [slot, digests] of differing) {
+          if (slot >= fromSlot && slot <= toSlot) all.set(slot, digests);
+        }
+        below.push(...next);
       }
-      told = next;
+      told = below;
     }
     return told.length === 0 ? all : undefined;
   }
 }
 
-/** Splits the slots into groups whose keys are compared in one message. */
-function groupsOf(slots: readonly [Slot, string][]): (readonly [Slot, string][])[] {
-  const groups: (readonly [Slot, string][])[] = [];
-  for (let at = 0; at < slots.length; at += SLOTS_TOGETHER) {
-    groups.push(slots.slice(at, at + SLOTS_TOGETHER));
-  }
+/** Splits nodes of one level, which are leaves or stand over 64 slots, if they are many. */
+function questionsAbout(nodes: readonly TreeNode[]): TreeNode[][] {
+  return groupsOf(nodes, isLeaf(nodes[0] as TreeNode) ? SLOTS_ASKED_MAX : SLOTS_ASKED_MAX / 64);
+}
+
+function groupsOf<T>(items: readonly T[], size: number): T[][] {
+  const groups: T[][] = [];
+  for (let at = 0; at < items.length; at += size) groups.push(items.slice(at, at + size));
   return groups;
 }
 

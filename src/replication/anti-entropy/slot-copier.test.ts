@@ -104,6 +104,21 @@ test('what the node has is merged, and the last half of keys is left to comparis
   equal(await loss.copy(), 2);
 });
 
+test('copying rests while the cluster has clients, and not otherwise', async () => {
+  const tookMs = async (hasClients: boolean) => {
+    const loss = await Loss.open();
+    for (let n = 0; n < 10_000; n++) await loss.put(loss.two, `key-${n}`);
+    await loss.world.runFor(1_000);
+    loss.one.context.view.hasClients = () => hasClients;
+    const fromMs = loss.world.nowMs;
+    await loss.copy();
+    equal((await loss.contents(loss.one)).length, 10_000);
+    return loss.world.nowMs - fromMs;
+  };
+  const [alone, beside] = [await tookMs(false), await tookMs(true)];
+  ok(beside > 2 * alone, `${beside} and ${alone} ms of virtual time`);
+});
+
 test('copying keeps to its rate, and rests while requests are refused', async () => {
   const loss = await Loss.open();
   const { one, two, world } = loss;

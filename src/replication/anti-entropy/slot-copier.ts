@@ -3,9 +3,9 @@
 // long. It follows in any case, and finds what was written meanwhile and what is missing still. So
 // nothing depends on whether a copy succeeded.
 //
-// The nodes serve clients all the while. So this rests as long as it writes. There are few requests
-// in flight, fewer when answers take long (PacedWindow), none while this node refuses requests of
-// clients, and at most so many bytes a second as the operator allows.
+// While the nodes serve clients, this asks for little at a time and rests most of the time. It asks
+// for nothing while this node refuses requests of clients, and for at most so many bytes a second
+// as the operator allows.
 
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -21,14 +21,16 @@ import { PacedWindow } from './paced-window.ts';
 /** Size of an answer, apart from its last object. */
 const ANSWER_BYTES = 1024 * 1024;
 /** Entries that are read from the engine at once, which takes a fraction of a millisecond. */
-const SCAN_ENTRIES = 128;
+const SCAN_ENTRIES = 64;
 /** After this time other work gets its turn, in milliseconds. */
-const STEP_MS = 1;
+const STEP_MS = 0.5;
 
 /** Answers in flight. Each keeps the node that reads it and the one that writes it busy. */
 const IN_FLIGHT = { atStart: 1, max: 2 };
 /** A slower answer is taken as a sign of load. */
 const SLOW_MS = 50;
+/** While the cluster has clients, this rests so many times as long as it has written. */
+const REST_FOR_CLIENTS = 3;
 /** Pause after a refusal, and while this node refuses requests of clients. */
 const REST_MS = 500;
 /** Refusals in a row after which the rest is left to the comparison. */
@@ -36,8 +38,8 @@ const REFUSALS_MAX = 20;
 /** Time limit of an answer, as a multiple of that of a request: it may have to read the disk. */
 const PATIENCE = 3;
 
-/** About as many keys are asked for at once: an answer of small values is full then. */
-const KEYS_TOGETHER = 4_096;
+/** About as many keys are asked for at once: some milliseconds of work for each side. */
+const KEYS_TOGETHER = 1_024;
 
 /** Consecutive slots of one keyspace, to be copied from one node. */
 interface Order {
@@ -149,7 +151,7 @@ export class SlotCopier {
 
   /** Never rejects. */
   async #copy(order: Order): Promise<void> {
-    const { clock, peers, requestMs } = this.#context;
+    const { clock, peers, requestMs, view } = this.#context;
     const { keyspace, member, fromSlot, toSlot } = order;
     const request = { kind: 'copy-slots', keyspace, toSlot } as const;
     let from: CopiesReply['next'] = { slot: fromSlot, after: undefined };
@@ -162,14 +164,16 @@ export class SlotCopier {
       const heardMs = clock.monotonicMs();
       const isFast = heardMs - askedMs < SLOW_MS;
       const kept = answer.kind === 'copies' ? await this.#keep(answer, order) : 'not';
-      this.#window.adapt(kept === 'all' && isFast);
+      const hasClients = view.hasClients();
+      this.#window.adapt(kept === 'all' && isFast && !hasClients);
       const isRefused = answer.kind === 'refused' && answer.code === 'OVERLOADED';
       if (answer.kind === 'copies' && kept === 'all') {
         refusals = 0;
         from = answer.next;
-        // As long as it took to write: the slower the disk is, the longer. This node was free while
-        // the other one read, and that one is free until the next request.
-        this.#delay(clock.monotonicMs() - heardMs, answer.items.length);
+        // The slower the disk is, the longer. This node was free while the other one read, and that
+        // one is free until the next request.
+        const writtenMs = clock.monotonicMs() - heardMs;
+        this.#delay(hasClients ? REST_FOR_CLIENTS * writtenMs : 0, answer.items.length);
       } else if (isRefused || kept === 'later') {
         refusals += 1;
         this.#delay(REST_MS, 0);

@@ -168,6 +168,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     fallbacks: () => [],
     isAlive: () => true,
     startedTogether: () => false,
+    hasClients: () => false,
     isSlow: () => false,
     isDiskFull: () => false,
     wallMs: () => clock.wallMs(),

@@ -64,6 +64,8 @@ export interface ClusterView {
   isAlive(member: MemberIndex): boolean;
   /** Whether no member started before this node did, apart from the time that a start takes. */
   startedTogether(): boolean;
+  /** Whether any live member serves requests, by its latest heartbeat. */
+  hasClients(): boolean;
   /** Whether a live member answers too slowly to be asked first. */
   isSlow(member: MemberIndex): boolean;
   /** Whether the member has announced that it takes no writes. Writes prefer other members. */

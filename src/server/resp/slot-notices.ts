@@ -68,7 +68,7 @@ export class SlotNotices {
     const status = this.#store.status();
     this.#place = placeOf(status);
     this.#own = status.owners.filter(({ owner }) => owner === status.self);
-    return this.#giveUp(before, status.owners);
+    return this.#giveUp(status, before, status.owners);
   }
 
   /**
@@ -93,22 +93,23 @@ export class SlotNotices {
 
   /** Gives up every slot of a dead node in its name; false if nobody has taken one over. */
   bury(dead: NodeId): boolean {
-    return this.#giveUp(ALL_SLOTS, this.#store.status().owners, dead);
+    const status = this.#store.status();
+    return this.#giveUp(status, ALL_SLOTS, status.owners, dead);
   }
 
   /**
    * Gives up every slot that some client may believe to be here; false if there is no other node.
    */
   leave(): boolean {
-    return this.#giveUp(ALL_SLOTS, this.#store.heirs());
+    return this.#giveUp(this.#store.status(), ALL_SLOTS, this.#store.heirs());
   }
 
   #giveUp(
+    status: ClusterStatus,
     ranges: readonly Pick<OwnedRange, 'from' | 'to'>[],
     owners: readonly OwnedRange[],
-    from = this.#store.status().self,
+    from = status.self,
   ): boolean {
-    const status = this.#store.status();
     const slots = new Map<NodeId, string[]>();
     for (const { owner, ...range } of owners) {
       if (owner === from) continue;

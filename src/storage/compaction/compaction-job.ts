@@ -30,6 +30,7 @@ import { openValueFile } from '../values/value-file.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
 import type { PlannedOutput } from './compaction-plan.ts';
 import { type Outputs, OutputTables } from './output-tables.ts';
+import { PACE_BYTES } from './paced-job.ts';
 
 export interface CompactionJob {
   readonly inputs: readonly TableInfo[];
@@ -70,10 +71,6 @@ export interface CompactionDone extends Outputs {
   readonly entriesDropped: number;
 }
 
-/**
- * Bytes between two calls of pace.spend(): 5 ms at 50 MB/s, so that a pause takes effect at once.
- */
-const PACE_BYTES = 256 * 1024;
 /**
  * One output in 20 is read completely; of the others only what opening reads. 5 % is enough to find
  * a failing disk.

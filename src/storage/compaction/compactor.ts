@@ -44,8 +44,8 @@ export interface CompactorParts {
   readonly bytesMax: () => number;
   /** Whether freeing space has priority. */
   readonly isSpaceLow: () => boolean;
-  /** Whether compaction is so late that it must run at full speed. */
-  readonly isBehind: () => boolean;
+  /** See PacedOrder. */
+  readonly leastPace: () => number;
   /** Called in the same turn of the event loop in which the outputs replace the inputs. */
   readonly onCompacted: () => void;
 }
@@ -194,9 +194,9 @@ export class Compactor {
    * needed.
    */
   async #run({ plan, givenUp }: CompactionStep): Promise<Finished | undefined> {
-    const { host, isBehind, tables } = this.#parts;
+    const { host, leastPace, tables } = this.#parts;
     const job = this.#jobOf(plan, givenUp);
-    const compaction = startCompaction(host, job, isBehind);
+    const compaction = startCompaction(host, job, leastPace);
     this.#current = { compaction, plan };
     try {
       const result = await compaction.done;
@@ -298,16 +298,13 @@ export interface Compaction {
   cancel(): void;
 }
 
-/**
- * Starts the background job, at a pace that depends on the latency of requests (paced-job.ts).
- * `isBehind` is called regularly; while it returns true, the job runs at full speed.
- */
+/** Starts the background job, at a pace that depends on the latency of requests (paced-job.ts). */
 export function startCompaction(
   host: { readonly jobs: Jobs; readonly clock: Clock },
   order: CompactionJob,
-  isBehind?: () => boolean,
+  leastPace?: () => number,
 ): Compaction {
-  const { done, cancel } = startPacedJob(host, { name: 'compaction', order, isBehind });
+  const { done, cancel } = startPacedJob(host, { name: 'compaction', order, leastPace });
   return { done: done.then(resultOf), cancel };
 }
 

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Clock, Jobs, Timer } from '../../host/host.ts';
-import { nextPace, PACE_START, PACE_WINDOW_MS, startPacedJob } from './paced-job.ts';
+import { nextPace, PACE_START, PACE_WINDOW_MS, paceOfWrites, startPacedJob } from './paced-job.ts';
 
 /** A clock that the test advances, and whose timers fire as late as the test says. */
 class LateClock implements Clock {
@@ -77,7 +77,7 @@ test('late timers halve the pace of a job, those in time raise it, window by win
   clock.pass(1, 30);
   deepEqual(paces, [PACE_START, PACE_START / 2]);
   clock.pass(1, 0);
-  const raised = nextPace(PACE_START / 2, { latenessMs: 0, isBehind: false });
+  const raised = nextPace(PACE_START / 2, 0);
   deepEqual(paces.slice(2), [raised]);
   ok(raised > PACE_START / 2);
   job.cancel();
@@ -85,26 +85,42 @@ test('late timers halve the pace of a job, those in time raise it, window by win
   equal(clock.isAwaited, false, 'nobody looks at the clock any more');
 });
 
-const CALM = { latenessMs: 1, isBehind: false };
-const LATE = { latenessMs: 30, isBehind: false };
+const CALM_MS = 1;
+const LATE_MS = 5;
 
-function after(windows: number, seen: typeof CALM, from = PACE_START): number {
+function after(windows: number, latenessMs: number, from = PACE_START): number {
   let pace = from;
-  for (let window = 0; window < windows; window++) pace = nextPace(pace, seen);
+  for (let window = 0; window < windows; window++) pace = nextPace(pace, latenessMs);
   return pace;
 }
 
 test('calm raises the pace to its limit, lateness halves it down to its minimum', () => {
-  ok(nextPace(PACE_START, CALM) > PACE_START);
-  equal(nextPace(PACE_START, LATE), PACE_START / 2);
-  const most = after(100, CALM);
-  const least = after(100, LATE);
-  equal(nextPace(most, CALM), most);
-  equal(nextPace(least, LATE), least);
-  ok(least > 0 && after(5, LATE, most) <= least, 'five late windows are enough');
-  ok(after(35, CALM, least) === most, 'and three and a half calm seconds lead back');
+  ok(nextPace(PACE_START, CALM_MS) > PACE_START);
+  equal(nextPace(PACE_START, LATE_MS), PACE_START / 2);
+  const most = after(100, CALM_MS);
+  const least = after(100, LATE_MS);
+  equal(nextPace(most, CALM_MS), most);
+  equal(nextPace(least, LATE_MS), least);
+  ok(least > 0 && after(6, LATE_MS, most) <= least, 'six late windows are enough');
+  ok(after(45, CALM_MS, least) === most, 'and four and a half calm seconds lead back');
 });
 
-test('when writes wait for compaction, nothing slows it down', () => {
-  equal(nextPace(1, { latenessMs: 500, isBehind: true }), after(100, CALM));
+test('however late timers are, a job keeps up with the writes, from its start on', () => {
+  const clock = new LateClock();
+  const { jobs, paces } = recorded();
+  let bytesPerMs = 100_000;
+  let [bytes, atMs] = [0, clock.monotonicMs()];
+  const leastPace = paceOfWrites(clock, () => {
+    bytes += bytesPerMs * (clock.monotonicMs() - atMs);
+    atMs = clock.monotonicMs();
+    return bytes;
+  });
+  clock.after(PACE_WINDOW_MS, () => undefined);
+  clock.pass(1, 0);
+  startPacedJob({ jobs, clock }, { name: 'flush', order: {}, leastPace });
+  clock.pass(1, 30);
+  deepEqual(paces, [400e6, 400e6]);
+  bytesPerMs = 0;
+  clock.pass(1, 30);
+  equal(paces.at(-1), after(2, LATE_MS));
 });

@@ -17,6 +17,7 @@ import {
   type TableKey,
 } from '../table-entry.ts';
 import { decodePointer, UseCounter } from '../values/value-pointer.ts';
+import { appendInSteps } from '../whole-file.ts';
 import { BlockWriter } from './block.ts';
 import { IndexWriter } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
@@ -172,7 +173,7 @@ export class TableWriter {
 
   async #write(): Promise<void> {
     this.#isWriting = true;
-    await this.#file.append(this.#out.view());
+    await appendInSteps(this.#file, this.#out.view());
     this.#written += this.#out.length;
     this.#out.clear();
     this.#isWriting = false;

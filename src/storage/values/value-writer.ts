@@ -7,6 +7,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { type Place, writeContent, writePiece } from '../sstable/piece.ts';
+import { appendInSteps } from '../whole-file.ts';
 import { encodeFooter, valuesName } from './value-file.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 
@@ -168,7 +169,7 @@ export class ValueWriter {
 
   async #write(): Promise<void> {
     this.#isWriting = true;
-    await this.#file.append(this.#out.view());
+    await appendInSteps(this.#file, this.#out.view());
     this.#written += this.#out.length;
     this.#out.clear();
     this.#isWriting = false;
