@@ -48,6 +48,31 @@ test('a pipeline reads its own writes, and another node reads them too', async (
   await world.settle(cluster.closeAll());
 });
 
+test('many reads leave before the end of their turn, but not before a put that they saw', async () => {
+  const world = new SimWorld(1);
+  const cluster = await readyCluster(world);
+  const n1 = cluster.node('n1')!;
+  const frames = () => n1.metrics().peers.framesSent;
+  const pipeline = new PlainPipeline(n1);
+  const readAll = () => {
+    const before = frames();
+    for (let i = 0; i < 300; i++) assert.ok(pipeline.get(LATEST, `k${i}`));
+    return frames() - before;
+  };
+  for (let i = 0; i < 300; i++) assert.ok(pipeline.put(LATEST, `k${i}`, `v${i}`));
+  assert.equal(readAll(), 0);
+  await world.settle(pipeline.done());
+  await world.runFor(10);
+  assert.equal(readAll(), 2);
+  await world.settle(pipeline.done());
+  const values = pipeline.answers.slice(300).map((each) => each.kind === 'value' && each.value);
+  assert.deepEqual(
+    values,
+    Array.from({ length: 600 }, (_, i) => `v${i % 300}`),
+  );
+  await world.settle(cluster.closeAll());
+});
+
 test('an answer has the context and the receipt that a request of its own would get', async () => {
   const world = new SimWorld(9);
   const cluster = await readyCluster(world);

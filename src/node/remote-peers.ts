@@ -194,6 +194,7 @@ export class RemotePeers implements Peers, Receiver {
       else if (isThere && length <= this.#messageBytesMax(member)) {
         if (isBatch) this.counters.batchesSent += 1;
         this.#say(member);
+        if (question.leavesAtOnce) this.#flush(member);
       } else {
         const answer = isThere ? tooLarge(length) : LOST_UNSENT;
         queueMicrotask(() => this.#settle(id, member, answer));

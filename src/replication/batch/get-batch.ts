@@ -60,6 +60,7 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   budgetMs: number;
   slowAfterMs = 0;
   lateAtMs = 0;
+  leavesAtOnce = false;
   deadlineMs: number;
   readonly #parts: GetBatchParts;
   readonly #terms: GetTerms;
@@ -125,7 +126,7 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     this.add(0, answers, number, isMissing);
   }
 
-  /** Asks other primaries. Called once, at the end of the turn. */
+  /** Asks other primaries. Called once. */
   send(): void {
     const { keyspace, needed, question: kind } = this.#terms;
     const { replica } = this.#parts.context;

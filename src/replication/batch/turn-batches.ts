@@ -16,7 +16,7 @@
 // could see a later put.
 
 import type { ByteSpan } from '../../base/bytes.ts';
-import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
+import { type KeyspaceNumber, type NodeId, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
 import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
@@ -56,8 +56,10 @@ interface Rules {
   readonly w: QuorumRequirement | undefined;
   /** Of a read that asks no other node. */
   readonly ownReceipt: Receipt;
-  /** By the list of primaries, of which there are far fewer than slots. */
-  readonly sets: Map<readonly MemberIndex[], ReplicaSet | undefined>;
+  /** There are far fewer of them than slots. The first two are none: see `setOfSlot`. */
+  readonly sets: (ReplicaSet | undefined)[];
+  /** By slot the index of its set: UNKNOWN until it is needed, and NO_SET if it has none. */
+  readonly setOfSlot: Uint16Array;
 }
 
 /** The primaries of some slots, and the batches for them that are filling. */
@@ -91,6 +93,8 @@ export interface Meters {
   readonly puts: BatchMeter<WriteOutcome['kind']>;
 }
 
+const UNKNOWN = 0;
+const NO_SET = 1;
 const NOBODY: readonly MemberIndex[] = [];
 /**
  * If so many requests are in flight, the next batch waits for their end, and grows. This is group
@@ -102,6 +106,11 @@ const NOBODY: readonly MemberIndex[] = [];
  * answers leave in the same frames. A frame and what follows from it cost as much as ten puts.
  */
 const IN_FLIGHT_MAX = 8;
+/**
+ * So many reads leave without waiting for the end of the turn. Another node then compares them while
+ * this one goes on with the next ones. Puts gain nothing from that: they would cost more syncs.
+ */
+const EARLY_GETS = 128;
 /** Numbers of keyspaces have one byte. */
 const KEYSPACES_MAX = 256;
 /** What goes with the key of a read in a linearizable keyspace. */
@@ -189,6 +198,7 @@ export class TurnBatches implements PlainRequests {
     const set = this.#setOf(rules, key);
     if (set === undefined || set.readable.length < rules.r - 1) return false;
     if (rebuild.isRebuilding(key) || this.#openPuts.isResumed(key)) return false;
+    this.#maybeSendEarly(set);
     const { copies } = this;
     const peeked = copies.peek(key);
     if (peeked === 'other') return false;
@@ -284,6 +294,7 @@ export class TurnBatches implements PlainRequests {
     if (set === undefined || rebuild.isRebuilding(key)) return false;
     const needed = majority(set.primaries.length) - 1;
     if (set.readable.length < needed) return false;
+    this.#maybeSendEarly(set);
     const reign = this.#coordinator.reigns.present(key);
     if (reign === undefined || reign.isOpen(key)) return false;
     const { copies } = this;
@@ -361,7 +372,7 @@ export class TurnBatches implements PlainRequests {
     this.#endTurn();
     this.#coordinator.stores.sendAll();
     for (const rules of this.#rules) {
-      for (const set of rules?.sets.values() ?? []) if (set !== undefined) this.#send(set, true);
+      for (const set of rules?.sets ?? []) if (set !== undefined) this.#send(set, true);
     }
     this.#rules.length = 0;
   }
@@ -383,7 +394,8 @@ export class TurnBatches implements PlainRequests {
       r: r?.length === 1 && !isMerged ? r[0]?.needed : undefined,
       w: hasLife ? undefined : w,
       ownReceipt: new ReadReceipt(view, keyspace),
-      sets: new Map(),
+      sets: [undefined, undefined],
+      setOfSlot: new Uint16Array(SLOT_COUNT),
     };
   }
 
@@ -391,38 +403,33 @@ export class TurnBatches implements PlainRequests {
   #setOf(rules: Rules, key: KeySpan): ReplicaSet | undefined {
     const { view } = this.#context;
     if (view.isOverruled(key.keyspace)) return undefined;
-    const holders = view.holders(rules.keyspace, key.slot);
-    let set = rules.sets.get(holders);
-    if (set === undefined) {
-      if (rules.sets.has(holders)) return undefined;
-      set = this.#newSet(rules, holders, key.slot);
-      rules.sets.set(holders, set);
-      if (set === undefined) return undefined;
-    }
-    if (set.turn !== this.#turn) this.#renew(set);
+    const { sets, setOfSlot } = rules;
+    if (setOfSlot[key.slot] === UNKNOWN) setOfSlot[key.slot] = this.#indexOfSet(rules, key.slot);
+    const set = sets[setOfSlot[key.slot] as number];
+    if (set !== undefined && set.turn !== this.#turn) this.#renew(set);
     return set;
   }
 
-  #newSet(rules: Rules, holders: readonly MemberIndex[], slot: Slot): ReplicaSet | undefined {
+  #indexOfSet(rules: Rules, slot: Slot): number {
     const { view } = this.#context;
-    const { keyspace } = rules;
+    const { keyspace, sets } = rules;
     const primaries = view.primaries(keyspace, slot);
     // To others, or to fewer: then writes need enough copies on both sides.
-    const isMoving = holders !== primaries;
+    const isMoving = view.holders(keyspace, slot) !== primaries;
     const isUsual = view.keyspace(keyspace.number, slot).n === keyspace.n;
-    if (isMoving || !isUsual || !primaries.includes(view.self)) return undefined;
-    if (!areLocal(view, primaries)) return undefined;
+    if (isMoving || !isUsual || !primaries.includes(view.self)) return NO_SET;
+    if (!areLocal(view, primaries)) return NO_SET;
     // Slots with the same primaries in another order share their batches.
-    for (const set of rules.sets.values()) {
-      if (set?.primaries.every((member) => primaries.includes(member))) return set;
-    }
+    const known = sets.findIndex((set) => set?.primaries.every((each) => primaries.includes(each)));
+    if (known >= 0) return known;
     const others = primaries.filter((member) => member !== view.self);
     const orders = others.map((_, first) => [...others.slice(first), ...others.slice(0, first)]);
-    return {
+    sets.push({
       ...{ rules, primaries, orders, slot, turn: -1, readable: others, isWritable: false },
       ...{ gets: undefined, getsInFlight: 0, timer: undefined },
       ...{ puts: undefined, putsInFlight: 0, isLogging: false },
-    };
+    });
+    return sets.length - 1;
   }
 
   /** Looks once a turn which of the members are there. */
@@ -518,6 +525,19 @@ export class TurnBatches implements PlainRequests {
   #sendLater(set: ReplicaSet): void {
     this.#awaitTurnEnd();
     if (!this.#filling.includes(set)) this.#filling.push(set);
+  }
+
+  /** Sends the reads of the set if they are many, unless they have seen a put that is not sent. */
+  #maybeSendEarly(set: ReplicaSet): void {
+    const { gets, puts } = set;
+    if (gets === undefined || gets.count < EARLY_GETS || this.#full.length > 0) return;
+    if (puts !== undefined && gets.lastSequence >= puts.firstSequence) return;
+    set.gets = undefined;
+    set.getsInFlight += gets.count;
+    gets.leavesAtOnce = true;
+    gets.send();
+    // The next ones go to another node.
+    this.#renew(set);
   }
 
   /** Has the batches of the set sent at the end of the turn, however many are in flight. */

@@ -213,6 +213,8 @@ export interface Question {
    * still carry out what it was asked for, and its answer comes on a connection of its own.
    */
   readonly isPatient?: boolean;
+  /** Whether it is sent before the end of the turn, with all that waits for the same member. */
+  readonly leavesAtOnce?: boolean;
 }
 
 /** A question that another member may pass on, because its request is idempotent. */

@@ -25,7 +25,7 @@ export class HotKeys {
     if (key.length > KEY_BYTES_MAX) return;
     const name = `${keyspace}:${key.toString('latin1')}`;
     this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);
-    if (this.#counts.size > COUNTED_MAX) this.#counts = new Map(this.#most(KEPT));
+    if (this.#counts.size > COUNTED_MAX) this.#counts = new Map(this.#most(KEPT, 2));
   }
 
   /** The keys with the most calls since the last time, and begins anew. */
@@ -39,7 +39,12 @@ export class HotKeys {
     });
   }
 
-  #most(count: number): [name: string, count: number][] {
-    return [...this.#counts].sort(([, a], [, b]) => b - a).slice(0, count);
+  /** Mostly nearly all keys have one call, and to sort them would cost more than to count them. */
+  #most(count: number, callsMin = 1): [name: string, count: number][] {
+    const counted: [string, number][] = [];
+    this.#counts.forEach((calls, name) => {
+      if (calls >= callsMin) counted.push([name, calls]);
+    });
+    return counted.sort(([, a], [, b]) => b - a).slice(0, count);
   }
 }
