@@ -178,7 +178,7 @@ test('a restore of all undoes writes and deletes, and removes what is later', as
   deepEqual((await site.read('during'))[0], []);
 });
 
-test('a restore of all replaces linearizable keys whose terms are ahead of the clocks', async () => {
+test('a restore of all replaces linearizable keys whose terms are ahead of time', async () => {
   const site = await new Site(3).open();
   const keyspace = LINEAR.number;
   await site.put('{slot}changed', 'old', { keyspace });

@@ -48,7 +48,7 @@ test('a pipeline reads its own writes, and another node reads them too', async (
   await world.settle(cluster.closeAll());
 });
 
-test('many reads leave before the end of their turn, but not before a put that they saw', async () => {
+test('many reads leave before their turn ends, but not before a put that they saw', async () => {
   const world = new SimWorld(1);
   const cluster = await readyCluster(world);
   const n1 = cluster.node('n1')!;

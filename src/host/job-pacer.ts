@@ -1,7 +1,7 @@
 // Limits a job to a number of bytes per second, which may change while it runs. The bytes spent
-// become a debt that is paid off over time, and spend() waits until it is paid. The time that a step
-// took itself counts, but nothing is left over for the next one. So the limit holds over any period
-// longer than two steps, and a job that is slower than its limit never sleeps.
+// become a debt that is paid off over time, and spend() waits until it is paid. The time that a
+// step took itself counts, but nothing is left over for the next one. So the limit holds over any
+// period longer than two steps, and a job that is slower than its limit never sleeps.
 
 import type { Clock, JobPace, Timer } from './host.ts';
 

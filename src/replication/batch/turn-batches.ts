@@ -107,8 +107,8 @@ const NOBODY: readonly MemberIndex[] = [];
  */
 const IN_FLIGHT_MAX = 8;
 /**
- * So many reads leave without waiting for the end of the turn. Another node then compares them while
- * this one goes on with the next ones. Puts gain nothing from that: they would cost more syncs.
+ * So many reads leave without waiting for the end of the turn. Another node then compares them
+ * while this one goes on with the next ones. Puts would gain nothing, and cost more syncs.
  */
 const EARLY_GETS = 128;
 /** Numbers of keyspaces have one byte. */

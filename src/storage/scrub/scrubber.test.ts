@@ -232,7 +232,8 @@ test('a node that restarts goes on where it was', async () => {
   const [, last] = scrubbed.events('scrubbed');
   ok(last !== undefined, 'the second pass came to its end');
   ok(scrub.checkedAsOfMs > 0, 'kept over restarts');
-  ok(checked + scrub.filesChecked <= files + 12, `${checked} checks of ${files} files`);
+  // Each restart repeats what was checked since the progress was last saved: a file or two.
+  ok(checked + scrub.filesChecked <= files + 2 * 8, `${checked} checks of ${files} files`);
 });
 
 test('what compaction takes away while it is read is no damage', async () => {
