@@ -104,19 +104,23 @@ test('what the node has is merged, and the last half of keys is left to comparis
   equal(await loss.copy(), 2);
 });
 
-test('copying rests while the cluster has clients, and not otherwise', async () => {
-  const tookMs = async (hasClients: boolean) => {
+test('copying rests for clients, and less if the slots lack a copy meanwhile', async () => {
+  const tookMs = async (hasClients: boolean, primaries: readonly number[]) => {
     const loss = await Loss.open();
     for (let n = 0; n < 10_000; n++) await loss.put(loss.two, `key-${n}`);
     await loss.world.runFor(1_000);
-    loss.one.context.view.hasClients = () => hasClients;
+    Object.assign(loss.one.context.view, {
+      hasClients: () => hasClients,
+      primaries: () => primaries,
+    });
     const fromMs = loss.world.nowMs;
     await loss.copy();
     equal((await loss.contents(loss.one)).length, 10_000);
     return loss.world.nowMs - fromMs;
   };
-  const [alone, beside] = [await tookMs(false), await tookMs(true)];
-  ok(beside > 2 * alone, `${beside} and ${alone} ms of virtual time`);
+  const alone = await tookMs(false, [1]);
+  const [lost, joining] = [await tookMs(true, [0, 1]), await tookMs(true, [1])];
+  ok(alone < lost && 1.2 * lost < joining, `${[alone, lost, joining]} ms of virtual time`);
 });
 
 test('copying keeps to its rate, and rests while requests are refused', async () => {

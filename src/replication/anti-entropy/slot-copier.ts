@@ -29,8 +29,11 @@ const STEP_MS = 0.5;
 const IN_FLIGHT = { atStart: 1, max: 2 };
 /** A slower answer is taken as a sign of load. */
 const SLOW_MS = 50;
-/** While the cluster has clients, this rests so many times as long as it has written. */
-const REST_FOR_CLIENTS = 3;
+/**
+ * While the cluster has clients, this rests so many times as long as it has written: less if the
+ * slots lack a copy until it is done.
+ */
+const REST_FOR_CLIENTS = { usual: 3, urgent: 1 };
 /** Pause after a refusal, and while this node refuses requests of clients. */
 const REST_MS = 500;
 /** Refusals in a row after which the rest is left to the comparison. */
@@ -173,12 +176,20 @@ export class SlotCopier {
         // The slower the disk is, the longer. This node was free while the other one read, and that
         // one is free until the next request.
         const writtenMs = clock.monotonicMs() - heardMs;
-        this.#delay(hasClients ? REST_FOR_CLIENTS * writtenMs : 0, answer.items.length);
+        const rest = hasClients ? REST_FOR_CLIENTS[this.#isUrgent(order) ? 'urgent' : 'usual'] : 0;
+        this.#delay(rest * writtenMs, answer.items.length);
       } else if (isRefused || kept === 'later') {
         refusals += 1;
         this.#delay(REST_MS, 0);
       } else return;
     }
+  }
+
+  /** Whether a primary of the slots is down, or is this node, which lacks them. */
+  #isUrgent({ keyspace, fromSlot }: Order): boolean {
+    const { view } = this.#context;
+    const primaries = view.primaries(view.keyspace(keyspace, fromSlot), fromSlot);
+    return primaries.some((member) => member === view.self || !view.isAlive(member));
   }
 
   /** Puts the next request off. */
