@@ -58,6 +58,18 @@ test('seed 7016: a transaction was refused by a full disk, and done later', asyn
   assert.deepEqual(findings, []);
 });
 
+/** The same for seeds of the usual load. */
+const USUAL_REGRESSIONS: typeof REGRESSIONS = [
+  [900_317, 'a fallback dropped a copy whose hint it could not read at its start'],
+  [900_404, 'a read took the copy of a fallback that had delivered the one it told of'],
+];
+
+for (const [seed, what] of USUAL_REGRESSIONS) {
+  test(`seed ${seed}: ${what}`, async () => {
+    assert.deepEqual((await runScenario(seed)).findings, []);
+  });
+}
+
 for (const canary of CANARIES) {
   test(`canary: ${canary.name}`, async () => {
     for (let seed = 1; seed <= 40; seed++) {

@@ -126,7 +126,7 @@ export class TopologyFollower {
       taken: this.#taken,
       topology: map.epoch > epoch ? this.#encoded : undefined,
       handedOver: this.#parts.handedOver(),
-      keepsForOthers: !map.isSettled || this.#hasGivenUp || context.hints.pending.size > 0,
+      keepsForOthers: !map.isSettled || this.#hasGivenUp || !context.hints.isEmpty,
       incarnation: context.engine.identity.incarnation,
     };
   }

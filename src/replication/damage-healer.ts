@@ -161,7 +161,7 @@ export class DamageHealer {
     return this.#damagedSlots(keyspace, files).filter((slot) => {
       if (inTurn.has(slot)) return false;
       if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY)) return true;
-      return hints.pending.size === 0 && !view.holders(keyspace, slot).includes(view.self);
+      return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
     });
   }
 

@@ -57,11 +57,13 @@ export class HintDelivery {
   }
 
   async #run(): Promise<void> {
+    const { admission, hints, log } = this.#context;
     try {
-      if (!this.#context.admission.isBusy && this.#isAnybodyBack()) await this.#pass();
+      if (hints.mayLoadMore) await hints.load();
+      if (!admission.isBusy && this.#isAnybodyBack()) await this.#pass();
     } catch (error) {
       // Requests of clients report a failing disk as well. The next pass tries again.
-      this.#context.log.warn('hints not delivered', { why: messageOf(error) });
+      log.warn('hints not delivered', { why: messageOf(error) });
     }
     if (!this.#isClosed) this.start();
   }

@@ -122,12 +122,14 @@ export class QuorumReader {
     for (const member of sources) {
       this.counters.valuesFetched += 1;
       const answer = await this.#fetch(member, task);
-      if (answer.kind !== 'object' || answer.object === undefined) {
-        // The member is lost, or was a fallback that has delivered its hint: ask another one.
+      const fetched = answer.kind === 'object' && answer.object && decodeObject(answer.object);
+      if (!fetched || !task.quorum.isAsTold(member, fetched)) {
+        // The member is lost, or was a fallback that has delivered its hint, and may have got
+        // another copy since: ask another one.
         task.quorum.addFailure(member);
         return this.#finish(gathering);
       }
-      object = mergeObjects(object, decodeObject(answer.object));
+      object = mergeObjects(object, fetched);
     }
     return this.#answer(gathering, resolved(task.keyspace, object));
   }

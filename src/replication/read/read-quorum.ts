@@ -134,6 +134,12 @@ export class ReadQuorum {
     return object;
   }
 
+  /** Whether the object has all that the member said it had. */
+  isAsTold(member: MemberIndex, object: ObjectVersion): boolean {
+    const place = this.#members.indexOf(member);
+    return place >= 0 && !isBehind(object, this.#versionAt(place));
+  }
+
   /** The fewest members whose copies complete `have` to the merged version. */
   sources(have: ObjectVersion): readonly MemberIndex[] {
     let sources: MemberIndex[] | undefined;

@@ -64,7 +64,11 @@ export class HintBook {
   readonly #clock: Clock;
   readonly #keyspaces: ReadonlySet<KeyspaceNumber>;
   readonly #limits: HintLimits;
-  readonly #pending = new Map<number, PendingHints>();
+  #pending = new Map<number, PendingHints>();
+  /** Slots that could not be read when the hints were counted. Theirs may be lacking. */
+  #uncounted: ReadonlySet<Slot> = new Set();
+  /** How often the counts have changed. */
+  #changes = 0;
 
   constructor({ clock, engine, keyspaces }: HintParts, limits: HintLimits = HINT_LIMITS) {
     this.#engine = engine;
@@ -78,14 +82,34 @@ export class HintBook {
     return this.#pending;
   }
 
-  /** Counts the stored hints. Call this once, before anything else. */
-  async load(): Promise<void> {
-    for await (const hint of this.all()) this.#count(hint);
+  /** Whether there is certainly no hint. */
+  get isEmpty(): boolean {
+    return this.#pending.size === 0 && this.#uncounted.size === 0;
   }
 
-  /** All stored hints. */
-  async *all(): AsyncGenerator<Hint> {
-    for await (const entry of readableEntries(this.#engine, HINTS_KEYSPACE)) {
+  /**
+   * Counts the stored hints. Call this before anything else. If hints come or go meanwhile, the
+   * counts stay as they are.
+   */
+  async load(): Promise<void> {
+    const changes = this.#changes;
+    const pending = new Map<number, PendingHints>();
+    const unreadable = new Set<Slot>();
+    for await (const hint of this.all(unreadable)) count(pending, hint);
+    if (this.#changes !== changes) return;
+    this.#pending = pending;
+    this.#uncounted = unreadable;
+  }
+
+  /** Whether load() may find more than it did: a read has failed, but no file is damaged. */
+  get mayLoadMore(): boolean {
+    if (this.#uncounted.size === 0) return false;
+    return !this.#engine.damagedSlots(HINTS_KEYSPACE).isSupersetOf(this.#uncounted);
+  }
+
+  /** All stored hints, except those of the slots that are added to `unreadable`. */
+  async *all(unreadable?: Set<Slot>): AsyncGenerator<Hint> {
+    for await (const entry of readableEntries(this.#engine, HINTS_KEYSPACE, unreadable)) {
       const hint = readHint(entry);
       if (this.#keyspaces.has(hint.at.keyspace)) yield hint;
     }
@@ -93,11 +117,14 @@ export class HintBook {
 
   /** Resets the counts after all hints were dropped. */
   forget(): void {
+    this.#changes += 1;
     this.#pending.clear();
+    this.#uncounted = new Set();
   }
 
-  /** Whether there is a hint for a key of the slot. */
+  /** Whether there may be a hint for a key of the slot. */
   async isAny(slot: Slot): Promise<boolean> {
+    if (this.#uncounted.has(slot)) return true;
     if (this.#pending.size === 0) return false;
     let range: ScanRange | undefined = { keyspace: HINTS_KEYSPACE, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
@@ -130,25 +157,19 @@ export class HintBook {
   /** Counts a hint that was written. */
   kept(hint: Hint): void {
     this.counters.kept += 1;
-    this.#count(hint);
+    this.#changes += 1;
+    count(this.#pending, hint);
   }
 
   /** Counts a hint that was removed, because its target has the copy. */
   delivered({ target, at }: Hint): void {
     this.counters.delivered += 1;
+    this.#changes += 1;
     const pending = this.#pending.get(target);
     if (pending === undefined) return;
     pending.count -= 1;
     pending.bytes -= hintBytes(at);
     if (pending.count === 0) this.#pending.delete(target);
-  }
-
-  #count({ target, at, sinceMs }: Hint): void {
-    const pending = this.#pending.get(target) ?? { count: 0, bytes: 0, sinceMs };
-    this.#pending.set(target, pending);
-    pending.count += 1;
-    pending.bytes += hintBytes(at);
-    pending.sinceMs = Math.min(pending.sinceMs, sinceMs);
   }
 
   #refuseTooMuch({ target, at, sinceMs }: Hint): void {
@@ -162,6 +183,14 @@ export class HintBook {
     const fix = 'Bring the node back; anti-entropy brings it what it missed beyond its hints.';
     throw new KvorumError('HINTS_FULL', `node number ${target} gets no more hints: ${why}`, fix);
   }
+}
+
+function count(all: Map<number, PendingHints>, { target, at, sinceMs }: Hint): void {
+  const pending = all.get(target) ?? { count: 0, bytes: 0, sinceMs };
+  all.set(target, pending);
+  pending.count += 1;
+  pending.bytes += hintBytes(at);
+  pending.sinceMs = Math.min(pending.sinceMs, sinceMs);
 }
 
 /**
