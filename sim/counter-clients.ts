@@ -4,6 +4,7 @@
 // The nth addition to a key adds 2^n. So in the end the bits of the sum say which of them counted.
 
 import type { KeyspaceNumber } from '../src/base/ids.ts';
+import { type Dot, incarnationOf } from '../src/causality/dot.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../src/replication/protocol/keyspace.ts';
 import { withTimeout } from './clients.ts';
 import type { SimCluster } from './cluster.ts';
@@ -70,6 +71,10 @@ export class CounterClients {
     return this.#random.pick(open);
   }
 
+  #isOfRepeatedActor(dot: Dot): boolean {
+    return this.#history.isRepeated(this.#cluster.writerOf(dot), incarnationOf(dot.actor));
+  }
+
   /** To be called when all nodes are well: what is wrong with the sums. */
   async miscounted(): Promise<string[]> {
     const findings: string[] = [];
@@ -79,7 +84,8 @@ export class CounterClients {
         const read = await node.get({ keyspace: COUNTERS.number, key });
         if (read.kind === 'no-answer') findings.push(`counted wrong: ${key} has no answer`);
         const sum = read.kind === 'found' ? BigInt(String(read.values[0]?.value)) : 0n;
-        const wrong = additions.filter(({ outcome }, bit) => {
+        const wrong = additions.filter(({ outcome, dot }, bit) => {
+          if (dot !== undefined && this.#isOfRepeatedActor(dot)) return false;
           const isCounted = ((sum >> BigInt(bit)) & 1n) === 1n;
           return outcome !== 'unknown' && isCounted !== (outcome === 'ok');
         });

@@ -117,6 +117,8 @@ export class History {
   readonly #byValue = new Map<string, WriteRecord>();
   /** By `keyspace/key`. */
   readonly #byKey = new Map<string, WriteRecord[]>();
+  /** How often each node has taken each incarnation, by `node incarnation`. */
+  readonly #incarnations = new Map<string, number>();
   reads = 0;
   readsFailed = 0;
   #values = 0;
@@ -139,6 +141,19 @@ export class History {
     this.#byKey.set(name, ofKey);
     ofKey.push(record);
     return record;
+  }
+
+  noteIncarnation(node: string, incarnation: number): void {
+    const name = `${node} ${incarnation}`;
+    this.#incarnations.set(name, (this.#incarnations.get(name) ?? 0) + 1);
+  }
+
+  /**
+   * Whether the node has taken this incarnation twice: it lost its disk while its clock was behind
+   * its incarnations. Nothing is promised then (docs/consistency.md).
+   */
+  isRepeated(node: string, incarnation: number): boolean {
+    return (this.#incarnations.get(`${node} ${incarnation}`) ?? 0) > 1;
   }
 
   /** All writes of a key, whatever their outcome. */

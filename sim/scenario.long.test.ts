@@ -61,6 +61,7 @@ test('seed 7016: a transaction was refused by a full disk, and done later', asyn
 /** The same for seeds of the usual load. */
 const USUAL_REGRESSIONS: typeof REGRESSIONS = [
   [900_317, 'a fallback dropped a copy whose hint it could not read at its start'],
+  [900_482, 'the oracle of counters blamed a node that had to repeat an incarnation'],
   [900_404, 'a read took the copy of a fallback that had delivered the one it told of'],
 ];
 

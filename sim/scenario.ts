@@ -154,6 +154,9 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
     coverage.hearLine(line);
     if (line.event === 'topology') arrivals.look();
     if (line.event === 'damaged slots dropped') lossGuard.noteDamaged(line.node);
+    if (line.event === 'node started' || line.event === 'incarnation-renewed') {
+      history.noteIncarnation(line.node, Number(line.fields?.incarnation));
+    }
   };
   const world = new SimWorld(seed, { hear });
   const dice = world.random.fork('scenario');
