@@ -98,11 +98,19 @@ class Rebuild {
     await new BulkLoad(keys, ports).write();
     await fillKeys(first.port);
     this.#say(`${count(this.#keys)} keys; ${this.#rate} requests a second, half of them reads`);
+    await this.#spans(() => this.#isAtRest());
     await this.#spans(async () => false, 1);
     const calm = await this.#spans(async () => false, CALM_SPANS);
     this.#row('p99 of clients before: median (worst) of spans', spanText(calm));
     await this.#join(first);
     await this.#loseDisk();
+  }
+
+  /** Whether the flushes and compactions are over that the keys have caused. */
+  async #isAtRest(): Promise<boolean> {
+    const all = await Promise.all(this.#cluster.nodes.map((node) => metricsOf(node)));
+    const jobs = ['kvorum_engine_sealed_memtables', 'kvorum_engine_compactions_running'];
+    return all.every((metric) => jobs.every((name) => metric(name) === 0));
   }
 
   async #join(first: RunningNode): Promise<void> {

@@ -212,7 +212,7 @@ export class PipelineClient {
       const last = lastPut(all.slice(0, index), key);
       if (last === undefined || last === shown || shown === undefined) continue;
       if (last.outcome !== 'ok' || last.isSloppy || history.mayBeFlushed(last)) continue;
-      if (!isAfter(last, shown) || mayHaveMissed(last, shown)) continue;
+      if (shown.isSloppy || !isAfter(last, shown) || mayHaveMissed(last, shown)) continue;
       history.violations.push(`${what} comes after ${last.value} of the same pipeline`);
     }
   }

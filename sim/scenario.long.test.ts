@@ -63,6 +63,7 @@ const USUAL_REGRESSIONS: typeof REGRESSIONS = [
   [900_317, 'a fallback dropped a copy whose hint it could not read at its start'],
   [900_482, 'the oracle of counters blamed a node that had to repeat an incarnation'],
   [900_404, 'a read took the copy of a fallback that had delivered the one it told of'],
+  [900_835, 'the same of a primary that had dropped its damaged slot meanwhile'],
 ];
 
 for (const [seed, what] of USUAL_REGRESSIONS) {

@@ -124,8 +124,8 @@ export class QuorumReader {
       const answer = await this.#fetch(member, task);
       const fetched = answer.kind === 'object' && answer.object && decodeObject(answer.object);
       if (!fetched || !task.quorum.isAsTold(member, fetched)) {
-        // The member is lost, or was a fallback that has delivered its hint, and may have got
-        // another copy since: ask another one.
+        // The member is lost, or has given up its copy: a fallback that has delivered its hint, a
+        // primary that has dropped a damaged slot. Ask another one.
         task.quorum.addFailure(member);
         return this.#finish(gathering);
       }
