@@ -114,6 +114,17 @@ test('a member that is being rebuilt counts only if no other is left, but gives 
   assert.equal(quorum.isDecided(), true);
 });
 
+test('a member that is being rebuilt stops counting if the value of another one is lost', () => {
+  const quorum = new ReadQuorum(fromAny(2), HERE);
+  quorum.addRebuilding(0, undefined);
+  quorum.addVersion(1, undefined);
+  quorum.addRebuilding(2, written(1));
+  quorum.countRebuilding();
+  assert.equal(quorum.isDecided(), true);
+  quorum.addFailure(2);
+  assert.deepEqual([quorum.isDecided(), quorum.rebuilding], [false, 1]);
+});
+
 test('a member that is being rebuilt and then lost does not affect the others', () => {
   const quorum = new ReadQuorum(fromAny(1), HERE);
   quorum.addRebuilding(0, undefined);

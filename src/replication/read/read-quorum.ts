@@ -35,6 +35,8 @@ export class ReadQuorum {
   #got = 0;
   /** Members of #members that are being rebuilt and do not count. */
   #rebuilding: readonly MemberIndex[] = NOBODY;
+  /** Those that count although they are being rebuilt. */
+  #trusted: readonly MemberIndex[] = NOBODY;
 
   /** `after`: a context that the answers must cover together, however many there are. */
   constructor(need: QuorumRequirement, places: MemberPlaces, after = EMPTY_VECTOR) {
@@ -71,8 +73,9 @@ export class ReadQuorum {
     return this.#rebuilding.length;
   }
 
-  /** Lets members that are being rebuilt count as well. */
+  /** Lets members that are being rebuilt count as well, until an answer is taken back. */
   countRebuilding(): void {
+    this.#trusted = [...this.#trusted, ...this.#rebuilding];
     this.#rebuilding = NOBODY;
   }
 
@@ -80,7 +83,8 @@ export class ReadQuorum {
   addFailure(member: MemberIndex): void {
     const place = this.#members.indexOf(member);
     if (place < 0) return;
-    this.#rebuilding = this.#rebuilding.filter((each) => each !== member);
+    this.#rebuilding = [...this.#rebuilding, ...this.#trusted].filter((each) => each !== member);
+    this.#trusted = NOBODY;
     this.#members.splice(place, 1);
     this.#versions.splice(place, 1);
     this.#got -= 1;
