@@ -42,9 +42,13 @@ type Intent = Pick<WriteRecord, 'keyspace' | 'key' | 'value' | 'seen' | 'startMs
 
 type Optional = 'expiresAt' | 'isForwarded' | 'follows';
 
-/** Whether the write began after the end of the other, or after it in the same pipeline. */
+/**
+ * Whether the write began after the end of the other, or after it in the same pipeline. One whose
+ * outcome is unknown may take effect at any time.
+ */
 export function isAfter(write: WriteRecord, other: WriteRecord): boolean {
   if (other.endMs + 1 < write.startMs) return true;
+  if (other.outcome === 'unknown') return false;
   let before = write.follows;
   while (before !== undefined && before !== other) before = before.follows;
   return before !== undefined;

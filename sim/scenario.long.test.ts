@@ -64,6 +64,8 @@ const USUAL_REGRESSIONS: typeof REGRESSIONS = [
   [900_482, 'the oracle of counters blamed a node that had to repeat an incarnation'],
   [900_404, 'a read took the copy of a fallback that had delivered the one it told of'],
   [900_835, 'the same of a primary that had dropped its damaged slot meanwhile'],
+  [901_378, 'a leader dropped its damaged slot, and went on answering from it'],
+  [901_394, 'an empty replica counted because all had answered, though one then failed'],
 ];
 
 for (const [seed, what] of USUAL_REGRESSIONS) {

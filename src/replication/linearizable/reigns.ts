@@ -91,10 +91,14 @@ export class Reigns {
     return known !== undefined && this.holds(known) ? known : undefined;
   }
 
-  /** Whether this node has promised no later term, and the slot is where it was. */
+  /**
+   * Whether this node has promised no later term, has not given up its copy to rebuild it, and the
+   * slot is where it was.
+   */
   holds(reign: Reign): boolean {
-    const { terms, view } = this.#context;
-    if (terms.promised(reign.at) > reign.term) reign.isOver = true;
+    const { rebuild, terms, view } = this.#context;
+    if (terms.promised(reign.at) > reign.term || rebuild.isRebuilding(reign.at))
+      reign.isOver = true;
     if (reign.isOver) return false;
     if (reign.epoch === view.epoch) return true;
     const placement = placementOf(view, reign.at.keyspace, reign.at.slot);
@@ -136,7 +140,7 @@ export class Reigns {
         isGranted &&
         this.holds(reign) &&
         (await this.#prepare(reign, deadlineMs)) &&
-        !reign.isOver
+        this.holds(reign)
       ) {
         this.#heard.delete(name);
         return reign;
@@ -164,6 +168,8 @@ export class Reigns {
     const { self } = this.#context.view;
     const confirmed = new Votes(reign.placement, self);
     if (confirmed.areAll()) return true;
+    // A copy that is being rebuilt now may be complete again when the answers come.
+    if (!this.holds(reign)) return false;
     const known = this.#checks.get(reign);
     if (known !== undefined) return known.decided;
     if (this.#checks.size === 0) this.#context.clock.atTurnEnd(() => this.#send());
