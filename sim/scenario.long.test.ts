@@ -66,6 +66,7 @@ const USUAL_REGRESSIONS: typeof REGRESSIONS = [
   [900_835, 'the same of a primary that had dropped its damaged slot meanwhile'],
   [901_378, 'a leader dropped its damaged slot, and went on answering from it'],
   [901_394, 'an empty replica counted because all had answered, though one then failed'],
+  [910_063, 'the oracles did not know the second attempt of a put whose client had given up'],
 ];
 
 for (const [seed, what] of USUAL_REGRESSIONS) {

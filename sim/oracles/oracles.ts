@@ -303,10 +303,14 @@ function issuedAs(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord
 
 /**
  * Whether the sibling is the value of the write. A delete with unknown outcome matches any
- * tombstone.
+ * tombstone. Of a put with unknown outcome a read may have shown the first of two attempts.
  */
 function isValueOf(write: WriteRecord, sibling: Sibling): boolean {
-  if (write.dot !== undefined) return isSameDot(write.dot, sibling.dot);
+  const { dot, outcome, value } = write;
+  const mayBeSecond = outcome === 'unknown' && value === String(sibling.value);
+  if (dot !== undefined) {
+    return isSameDot(dot, sibling.dot) || (mayBeSecond && isSameNode(dot, sibling.dot));
+  }
   return sibling.isTombstone ? write.value === undefined : write.value === String(sibling.value);
 }
 
