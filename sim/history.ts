@@ -114,6 +114,8 @@ export class History {
   readonly sessionReads: SessionRead[] = [];
   /** Violations that were noticed while the run went on. */
   readonly violations: string[] = [];
+  /** By the name of the node: when it last dropped slots that it could not read. */
+  readonly droppedMs = new Map<string, number>();
   /** Acknowledgements that were checked on the disks. */
   inspections = 0;
   /** Reads that returned several values. */

@@ -158,6 +158,7 @@ export class DiskLossGuard {
   noteDamaged(name: string): void {
     this.#incomplete.add(name);
     this.#inspector.spoil(name);
+    this.#history.droppedMs.set(name, this.#world.nowMs);
   }
 
   /**

@@ -103,13 +103,19 @@ export class AckWitness {
     { write, counted, fallbacks, epoch }: Acknowledged,
     disks: ReadonlyMap<string, DiskImage>,
   ): string[] {
-    const { cluster } = this.#parts;
+    const { cluster, history } = this.#parts;
     const { keyspace, key, value, dot, startMs } = write;
     if (dot === undefined) return [];
     const name = `${keyspace}/${key}`;
     const writer = cluster.writerOf(dot);
+    // A node may drop its damaged slots while its confirmation is on its way.
+    const hasDropped = (node: string) => {
+      return counted.includes(node) && (history.droppedMs.get(node) ?? -1) >= startMs;
+    };
     // Somebody may have joined while the disks were read.
-    const held = [...disks].flatMap(([node, disk]) => (knows(disk, name, dot) ? [node] : []));
+    const held = [...disks].flatMap(([node, disk]) => {
+      return knows(disk, name, dot) || hasDropped(node) ? [node] : [];
+    });
     const liars = counted.filter((node) => !fallbacks.includes(node) && !held.includes(node));
     const mayBeBy = (topology: PlacedTopology) => {
       const holders = holdersIn(topology, name);

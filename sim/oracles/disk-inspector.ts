@@ -7,10 +7,12 @@
 //   O6   unaccounted: each hint has the copy that it refers to, except after a flush, which removes
 //        the copies and leaves the hints until their delivery.
 
+import { isSameDot } from '../../src/causality/dot.ts';
 import { type StoredObject, subsumes } from '../../src/causality/siblings.ts';
+import { covers } from '../../src/causality/version-vector.ts';
 import { holdersIn } from '../chronicle.ts';
 import type { SimCluster } from '../cluster.ts';
-import { type DiskImage, objectOn } from '../disk-image.ts';
+import { type DiskImage, objectOn, slotAtOf } from '../disk-image.ts';
 import type { History } from '../history.ts';
 
 interface Inspection {
@@ -114,10 +116,26 @@ export class DiskInspector {
     for (const key of keys) {
       const [was, is] = [objectOn(before.image, key), objectOn(now.image, key)];
       if (!isHolder(key) || subsumes(is, was)) continue;
+      const isNew = !before.image.objects.has(key) && now.image.objects.has(key);
+      if (isNew && this.#keepsPurged(key, was, is)) continue;
       this.#history.violations.push(
         `forgotten: ${name} had ${list(was)} of ${key}, has ${list(is)}`,
       );
     }
+  }
+
+  /**
+   * Whether a key that was absent still hides the acknowledged writes that its watermark covered.
+   * It may lack the rest: a flush of the memtable can put a watermark on the disk before the log
+   * does, and until then the node goes by the one before.
+   */
+  #keepsPurged(name: string, was: StoredObject, is: StoredObject): boolean {
+    const { keyspace } = slotAtOf(name);
+    const writes = this.#history.writesOf(keyspace, name.slice(name.indexOf('/') + 1));
+    return writes.every(({ outcome, dot }) => {
+      if (outcome !== 'ok' || dot === undefined || !covers(was.context, dot)) return true;
+      return covers(is.context, dot) && !is.siblings.some((each) => isSameDot(each.dot, dot));
+    });
   }
 }
 
