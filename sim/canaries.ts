@@ -14,6 +14,7 @@ import {
   writeHeader,
   writeMessage,
 } from '../src/node/wire.ts';
+import { Summary } from '../src/storage/slot-summary.ts';
 import { decodeManifest, encodeManifest, MANIFEST_NAME } from '../src/storage/tables/manifest.ts';
 import { LATEST, type Saboteur } from './cluster.ts';
 import { onlyFaults } from './faults/fault-profile.ts';
@@ -178,9 +179,9 @@ function miscounting(host: Host): Host {
   return withFiles(host, MANIFEST_NAME, (file) => ({
     append: (bytes) => {
       const manifest = decodeManifest(bytes);
-      const summary = manifest.summary.copy();
+      const summary = Summary.from(manifest.summary);
       summary.counts.grow({ keyspace: LATEST, slot: 0 as Slot }, 1);
-      return file.append(encodeManifest({ ...manifest, summary }));
+      return file.append(encodeManifest({ ...manifest, summary: summary.sealed() }));
     },
   }));
 }

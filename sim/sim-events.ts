@@ -2,9 +2,8 @@
 // occur in random order, because the real world promises none.
 //
 // After every event, all promise jobs run before the next event is taken. JavaScript fixes their
-// order, so the whole run is a function of the seed. Only a real turn of the event loop
-// (setImmediate) is sure to run them all. It costs 1.5 µs, little compared with an event of a node,
-// so it is always done.
+// order, so the whole run is a function of the seed. A tick (process.nextTick) that a promise job
+// asks for comes when none is left, and costs no system call as a turn of the event loop does.
 //
 // Time is counted in whole microseconds, whose sums are exact.
 //
@@ -14,6 +13,9 @@ import { assert } from '../src/base/assert.ts';
 import { messageOf } from '../src/base/errors.ts';
 import type { SimRandom } from './sim-random.ts';
 import type { SimTrace } from './sim-trace.ts';
+
+/** A real turn now and then lets the process hear its timers and signals. */
+const STEPS_PER_TURN = 1_000;
 
 export class SimEvent {
   readonly atUs: number;
@@ -55,6 +57,7 @@ export class SimEvents {
   readonly #heap: SimEvent[] = [];
   #nowUs = 0;
   #sequence = 0;
+  #steps = 0;
 
   constructor(random: SimRandom, trace: SimTrace) {
     this.#random = random;
@@ -73,7 +76,7 @@ export class SimEvents {
    * Calls `run` after `delayMs` of virtual time, rounded up to whole microseconds, at least one.
    */
   after(delayMs: number, label: string, run: () => void): SimEvent {
-    assert(delayMs >= 0 && Number.isFinite(delayMs), `a delay is not ${delayMs} ms`);
+    assert(delayMs >= 0 && Number.isFinite(delayMs), 'a delay is finite and not negative');
     const us = this.#nowUs + Math.max(1, Math.ceil(delayMs * 1000));
     const at = { us, tieBreak: this.#random.u32(), sequence: this.#sequence++ };
     const event = new SimEvent(at, label).runs(run);
@@ -102,7 +105,8 @@ export class SimEvents {
       const where = `at ${this.nowMs} ms, in "${event.label}"`;
       throw new Error(`${where}: ${messageOf(error)}`, { cause: error });
     }
-    await drainPromiseJobs();
+    this.#steps += 1;
+    await (this.#steps % STEPS_PER_TURN === 0 ? turnOfEventLoop() : drainPromiseJobs());
     return true;
   }
 
@@ -122,7 +126,13 @@ export class SimEvents {
 }
 
 /** Resolves when no promise job is left to run. */
-export function drainPromiseJobs(): Promise<void> {
+async function drainPromiseJobs(): Promise<void> {
+  await undefined;
+  await new Promise((resolve) => process.nextTick(resolve));
+}
+
+/** The same, after the real event loop has had a turn. */
+export function turnOfEventLoop(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 

@@ -13,7 +13,7 @@
 
 import { assert } from '../src/base/assert.ts';
 import type { MaybePromise } from '../src/base/maybe-promise.ts';
-import { drainPromiseJobs, SimEvents } from './sim-events.ts';
+import { SimEvents, turnOfEventLoop } from './sim-events.ts';
 import { type LogLine, SimMachine } from './sim-machine.ts';
 import { SimNetwork } from './sim-network.ts';
 import { SimRandom } from './sim-random.ts';
@@ -150,7 +150,7 @@ export class SimWorld {
     assert(!this.#isRunning, 'only one at a time runs the world; within it, use sleep()');
     this.#isRunning = true;
     try {
-      await drainPromiseJobs();
+      await turnOfEventLoop();
       await body();
     } finally {
       this.#isRunning = false;

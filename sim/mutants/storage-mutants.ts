@@ -112,8 +112,9 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'the summary of a sealed memtable goes on changing',
     file: 'src/storage/memtable/memtable-stack.ts',
-    text: 'this.#sealed.push({ memtable: this.#active, summary: this.summary.copy() });',
-    becomes: 'this.#sealed.push({ memtable: this.#active, summary: this.summary });',
+    text: 'this.#sealed.push({ memtable: this.#active, summary: this.summary.sealed() });',
+    becomes: `const now = this.summary;
+      this.#sealed.push({ memtable: this.#active, get summary() { return now.sealed(); } });`,
   },
   {
     name: 'a filter denies one of sixteen keys that exist',

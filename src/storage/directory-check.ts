@@ -99,7 +99,7 @@ class DirectoryCheck {
     const isReported = this.#findings.some(({ file }) => file === MANIFEST_NAME);
     if (manifest !== undefined) {
       const { drops, firstSegment, flushedSequence, summary, tables } = manifest;
-      const keys = `${summary.counts.total()} live keys`;
+      const keys = `${summary.liveKeys} live keys`;
       const log = `the log is needed from segment ${firstSegment}`;
       const held = `${tables.length} tables, ${keys}, with writes up to ${flushedSequence}`;
       const dropped = drops.length === 0 ? '' : `, without what ${drops.length} drops hide`;

@@ -116,18 +116,22 @@ export class SortedKeys {
   readonly #arena: RecordArena;
   /** Addresses of the keys grouped by slot; within a slot in the order of insertion. */
   readonly #keys: Int32Array;
-  /**
-   * End of each slot in `#keys`, by keyspace and slot. The array of a keyspace without keys is
-   * empty.
-   */
-  readonly #ends: readonly Int32Array[];
+  /** Where the keys of each slot that has any end in `#keys`, in ascending order of slots. */
+  readonly #ends: Int32Array;
 
   constructor(arena: RecordArena) {
     this.#arena = arena;
-    const { buckets, count } = countedKeys(arena);
+    const { buckets, places } = countedKeys(arena);
     let start = 0;
-    for (const bucket of buckets) start = startsOf(bucket, start);
-    this.#keys = new Int32Array(count);
+    // The count of each slot becomes its start.
+    this.#ends = places.map((place) => {
+      const bucket = buckets[Math.floor(place / SLOT_COUNT)] as Int32Array;
+      const count = bucket[place % SLOT_COUNT] as number;
+      bucket[place % SLOT_COUNT] = start;
+      start += count;
+      return start;
+    });
+    this.#keys = new Int32Array(start);
     for (let key = arena.firstKey; key !== 0; key = arena.keyAfter(key)) {
       const bucket = buckets[arena.keyspaceAt(key)] as Int32Array;
       const slot = arena.slotAt(key);
@@ -135,8 +139,6 @@ export class SortedKeys {
       this.#keys[place] = key;
       bucket[slot] = place + 1;
     }
-    // Distributing the keys has advanced the start of each slot to its end.
-    this.#ends = buckets;
   }
 
   get count(): number {
@@ -146,25 +148,24 @@ export class SortedKeys {
   /** Yields the sorted keys of each slot that has any, in ascending order of slots. */
   *slots(): Generator<Int32Array> {
     let from = 0;
-    for (const ends of this.#ends) {
-      for (let slot = 0; slot < ends.length; slot++) {
-        const end = ends[slot] as number;
-        if (end === from) continue;
-        const keys = this.#keys.subarray(from, end);
-        this.#arena.touch(keys);
-        sortKeys(this.#arena, keys);
-        from = end;
-        yield keys;
-      }
+    for (const end of this.#ends) {
+      const keys = this.#keys.subarray(from, end);
+      this.#arena.touch(keys);
+      sortKeys(this.#arena, keys);
+      from = end;
+      yield keys;
     }
   }
 }
 
-/** Counts the keys by keyspace and slot. */
+/**
+ * Counts the keys by keyspace and slot. `places` has keyspace × SLOT_COUNT + slot of each slot with
+ * keys, in ascending order.
+ */
 function countedKeys(arena: RecordArena) {
   const none = new Int32Array(0);
   const buckets = new Array<Int32Array>(KEYSPACES).fill(none);
-  let count = 0;
+  const places: number[] = [];
   for (let key = arena.firstKey; key !== 0; key = arena.keyAfter(key)) {
     const keyspace = arena.keyspaceAt(key);
     let bucket = buckets[keyspace] as Int32Array;
@@ -173,19 +174,8 @@ function countedKeys(arena: RecordArena) {
       buckets[keyspace] = bucket;
     }
     const slot = arena.slotAt(key);
+    if (bucket[slot] === 0) places.push(keyspace * SLOT_COUNT + slot);
     bucket[slot] = (bucket[slot] as number) + 1;
-    count += 1;
   }
-  return { buckets, count };
-}
-
-/** Replaces the count of each slot by its start, and returns the start of the next keyspace. */
-function startsOf(bucket: Int32Array, from: number): number {
-  let start = from;
-  for (let slot = 0; slot < bucket.length; slot++) {
-    const count = bucket[slot] as number;
-    bucket[slot] = start;
-    start += count;
-  }
-  return start;
+  return { buckets, places: Int32Array.from(places).sort() };
 }

@@ -67,7 +67,7 @@ function manifestOf(tables: number): Buffer {
   summary.noteTime(2 ** 52);
   const head = { flushedSequence: 300, firstSegment: 4, nextTable: 99 };
   const drops = infos.map(({ number }) => ({ ...EVERYTHING, sequence: 300 - number }));
-  return encodeManifest({ ...head, tables: list, drops, summary });
+  return encodeManifest({ ...head, tables: list, drops, summary: summary.sealed() });
 }
 
 function batchOf(writes: number): Buffer {

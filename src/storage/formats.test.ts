@@ -52,7 +52,7 @@ test('the manifest is as docs/disk-format.md says', async () => {
   for (const key of ['a', 'b']) summary.apply(new ChangeView().of(put(key, '', 7, 1)));
   summary.apply(new ChangeView().of({ ...put('d', '', 9, 1), digest }));
   const drops = [{ ...EVERYTHING, sequence: 4 }];
-  const reach = { flushedSequence: 5, firstSegment: 2, summary };
+  const reach = { flushedSequence: 5, firstSegment: 2, summary: summary.sealed() };
   const manifest = encodeManifest({ ...reach, nextTable: 2, tables, drops });
   equal(manifest.toString('hex'), await exampleOf('Manifest'));
 });

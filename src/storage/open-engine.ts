@@ -23,6 +23,7 @@ import { type LogExpectation, type RecoveredLog, recoverLog } from './log/log-re
 import { type EngineHost, LogStructuredEngine } from './log-structured-engine.ts';
 import { MemtableStack } from './memtable/memtable-stack.ts';
 import { readScrubProgress } from './scrub/scrub-job.ts';
+import { Summary } from './slot-summary.ts';
 import { type DiskReserve, SpaceWatch, sizeLimitsOn } from './space-watch.ts';
 import { BlockCache } from './sstable/block-cache.ts';
 import { corruption } from './storage-errors.ts';
@@ -107,7 +108,7 @@ export async function openEngine(
     const tables = recovered.store;
     try {
       const memtables = new MemtableStack(host.random, limits, {
-        summary: recovered.manifest.summary.copy(),
+        summary: Summary.from(recovered.manifest.summary),
         drops: tables.drops,
       });
       const expected = expectationOf(before, recovered.hasManifest, recovered.manifest);

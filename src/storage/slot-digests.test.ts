@@ -26,7 +26,7 @@ const changes = fc.array(
   fc.tuple(fc.constantFrom(0, 7), fc.constantFrom(0, 1, 16_383), word, word),
 );
 
-test('digests are the same in whatever order changes came, copied, and from their bytes', () => {
+test('digests are the same in whatever order changes came, and from their bytes', () => {
   const check = fc.property(changes, fc.infiniteStream(fc.nat()), (changes, dice) => {
     const folded = (order: typeof changes) => {
       const digests = new SlotDigests();
@@ -40,11 +40,7 @@ test('digests are the same in whatever order changes came, copied, and from thei
       .sort((a, b) => a.at - b.at)
       .map(({ change }) => change);
     const digests = folded(changes);
-    const others = [
-      folded(shuffled),
-      digests.copy(),
-      SlotDigests.readFrom(new ByteReader(bytesOf(digests))),
-    ];
+    const others = [folded(shuffled), SlotDigests.readFrom(new ByteReader(bytesOf(digests)))];
     for (const other of others) {
       for (const [keyspace, slot] of changes) {
         deepEqual(at(other, keyspace, slot), at(digests, keyspace, slot));

@@ -1,11 +1,11 @@
-import { deepEqual, equal, throws } from 'node:assert/strict';
+import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Growth } from './engine.ts';
-import { SlotCounts } from './slot-summary.ts';
+import { SlotCounts, Summary } from './slot-summary.ts';
 
 const place = (keyspace: number, slot: number) => {
   return { keyspace: keyspace as KeyspaceNumber, slot: slot as Slot };
@@ -21,10 +21,11 @@ const keyspaces = fc.constantFrom(0, 1, 255);
 const slots = fc.oneof(fc.constantFrom(0, 1, 16_383), fc.nat(16_383));
 const growths = fc.constantFrom<Growth>(-1, 0, 1, 1, 1);
 
-test('counts are sums, a copy stays as it was, and bytes bring back what they held', () => {
+test('counts are sums, and a sealed summary brings back what it held', () => {
   const steps = fc.array(fc.tuple(keyspaces, slots, growths), { maxLength: 300 });
   const property = fc.property(steps, (steps) => {
-    const counts = new SlotCounts();
+    const summary = new Summary();
+    const { counts } = summary;
     const sums = new Map<string, number>();
     for (const [keyspace, slot, growth] of steps) {
       const sum = sums.get(`${keyspace} ${slot}`) ?? 0;
@@ -32,23 +33,18 @@ test('counts are sums, a copy stays as it was, and bytes bring back what they he
       counts.grow(place(keyspace, slot), growth);
       sums.set(`${keyspace} ${slot}`, sum + growth);
     }
-    const copies = [counts.copy(), SlotCounts.readFrom(new ByteReader(bytesOf(counts)))];
+    const sealed = summary.sealed();
     for (const [keyspace, slot] of steps) counts.grow(place(keyspace, slot), 1);
+    const back = Summary.from(sealed);
     for (const [name, sum] of sums) {
       const [keyspace = 0, slot = 0] = name.split(' ').map(Number);
       const at = place(keyspace, slot);
-      deepEqual(
-        copies.map((copy) => copy.of(at.keyspace, at.slot)),
-        [sum, sum],
-        name,
-      );
+      equal(back.counts.of(at.keyspace, at.slot), sum, name);
+      ok(sealed.keyspaces.includes(keyspace));
     }
     const total = [...sums.values()].reduce((all, sum) => all + sum, 0);
-    deepEqual(
-      copies.map((copy) => copy.total()),
-      [total, total],
-    );
-    deepEqual(...(copies.map(bytesOf) as [Buffer, Buffer]));
+    equal(sealed.liveKeys, total);
+    deepEqual(back.sealed(), sealed);
   });
   fc.assert(property, { numRuns: 200 });
 });

@@ -1,13 +1,13 @@
 // What the engine knows about all writes without reading them: live keys and a digest for each
 // slot, and the newest timestamp. So the time of a start does not depend on the amount of data.
 //
-// Each change updates the summary. Sealing a memtable copies it, and the manifest that names the
-// memtable's table contains this copy. Recovery loads it and applies the rest of the log, so the
+// Each change updates the summary. Sealing a memtable encodes it, and the manifest that names the
+// memtable's table contains these bytes. Recovery loads it and applies the rest of the log, so the
 // summary is exact after a crash too.
 //
 // More facts about slots can be kept the same way if a change can update them in constant time.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import {
   CHANGES_SLOTS,
@@ -17,6 +17,14 @@ import {
   type SlotRange,
 } from './engine.ts';
 import type { ChangeView } from './memtable/change-view.ts';
+
+/** A summary as it was at one moment. */
+export interface SealedSummary {
+  readonly bytes: Buffer;
+  readonly liveKeys: number;
+  /** Those that were ever written to, even if all their keys are gone. */
+  readonly keyspaces: readonly number[];
+}
 
 export class Summary {
   readonly counts: SlotCounts;
@@ -48,14 +56,18 @@ export class Summary {
     if (time > this.#newestTime) this.#newestTime = time;
   }
 
-  copy(): Summary {
-    return new Summary(this.counts.copy(), this.digests.copy(), this.#newestTime);
-  }
-
-  writeTo(writer: ByteWriter): void {
+  sealed(): SealedSummary {
+    const writer = new ByteWriter(256);
     writer.varint(this.#newestTime);
     this.counts.writeTo(writer);
     this.digests.writeTo(writer);
+    const { counts } = this;
+    return { bytes: writer.copy(), liveKeys: counts.total(), keyspaces: counts.keyspaces() };
+  }
+
+  /** A summary that goes on from the sealed one. */
+  static from({ bytes }: SealedSummary): Summary {
+    return Summary.readFrom(new ByteReader(bytes));
   }
 
   /** Throws BAD_BYTES. */
@@ -88,9 +100,8 @@ export class SlotCounts {
     return this.#table.words(keyspace)?.[slot] ?? 0;
   }
 
-  /** Whether the keyspace was ever written to, even if all its keys are gone. */
-  has(keyspace: KeyspaceNumber): boolean {
-    return this.#table.words(keyspace) !== undefined;
+  keyspaces(): number[] {
+    return this.#table.keyspaces();
   }
 
   total(): number {
@@ -108,10 +119,6 @@ export class SlotCounts {
     const counts = this.#table.words(range.keyspace)?.subarray(range.fromSlot, range.toSlot + 1);
     this.#total -= counts?.reduce((sum, count) => sum + count, 0) ?? 0;
     this.#table.clear(range);
-  }
-
-  copy(): SlotCounts {
-    return new SlotCounts(this.#table.copy(), this.#total);
   }
 
   writeTo(writer: ByteWriter): void {
@@ -185,10 +192,6 @@ export class SlotDigests {
     }
   }
 
-  copy(): SlotDigests {
-    return new SlotDigests(this.#table.copy());
-  }
-
   writeTo(writer: ByteWriter): void {
     this.#table.writeTo(writer, writeDigest);
   }
@@ -250,18 +253,17 @@ export class SlotTable {
     this.#words[keyspace]?.fill(0, width * fromSlot, width * (toSlot + 1));
   }
 
-  copy(): SlotTable {
-    const copy = new SlotTable(this.#wordsPerSlot);
-    for (const words of this.#words) copy.#words.push(words?.slice());
-    return copy;
+  /** Those that were ever written to, in ascending order. */
+  keyspaces(): number[] {
+    return [...this.#words.keys()].filter((keyspace) => this.#words[keyspace] !== undefined);
   }
 
   writeTo(writer: ByteWriter, writeWords: WriteWords): void {
-    const keyspaces = [...this.#words.entries()].filter(([, words]) => words !== undefined);
+    const keyspaces = this.keyspaces();
     writer.varint(keyspaces.length);
-    for (const [keyspace, words] of keyspaces) {
+    for (const keyspace of keyspaces) {
       writer.u8(keyspace);
-      this.#writeSlots(writer, words as Int32Array, writeWords);
+      this.#writeSlots(writer, this.#words[keyspace] as Int32Array, writeWords);
     }
   }
 

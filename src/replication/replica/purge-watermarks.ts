@@ -177,16 +177,19 @@ export class PurgeWatermarks {
 
   #coverKeyspace(keyspace: KeyspaceNumber, watermark: VersionVector, slots = SlotSet.ALL): void {
     this.#inEffect[keyspace] = watermark;
-    const parts = new Map<readonly number[], VersionVector>();
+    const parts = new Map<readonly number[], StoredObject>();
     for (const slot of slots) {
-      const creators = this.#dotCreatorsOf({ keyspace, slot });
+      const at = { keyspace, slot };
+      const creators = this.#dotCreatorsOf(at);
       if (creators.length === 0) continue;
       let part = parts.get(creators);
       if (part === undefined) {
-        part = partOf(watermark, creators);
+        part = { context: partOf(watermark, creators), siblings: [] };
         parts.set(creators, part);
       }
-      this.#cover({ keyspace, slot }, part);
+      // Most slots have no watermark of their own, and share one object.
+      if (this.objectAt(at) !== EMPTY_OBJECT) this.#cover(at, part.context);
+      else if (part.context.length > 0) put(this.#objects, at, part);
     }
   }
 

@@ -244,7 +244,8 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
 
 /** The result is empty for keyspaces that have been removed from the configuration. */
 function dotCreatorsOf({ view, keyspaces }: BaseContext): DotCreatorsOf {
-  const known = new Map<string, readonly number[]>();
+  // The slots of one preference list share the array of its holders.
+  const known = new Map(keyspaces.map((each) => [each, new WeakMap<object, readonly number[]>()]));
   let everybody = NOBODY;
   return ({ keyspace, slot }: SlotAt) => {
     const configured = keyspaces.find(({ number }) => number === keyspace);
@@ -258,10 +259,12 @@ function dotCreatorsOf({ view, keyspaces }: BaseContext): DotCreatorsOf {
       }
       return everybody;
     }
-    const members = [...holders, ...fallbackCoordinators(view, configured, slot)];
-    const name = members.join();
-    const numbers = known.get(name) ?? members.map((member) => view.nodeNumber(member));
-    known.set(name, numbers);
+    let numbers = known.get(configured)?.get(holders);
+    if (numbers === undefined) {
+      const members = [...holders, ...fallbackCoordinators(view, configured, slot)];
+      numbers = members.map((member) => view.nodeNumber(member));
+      known.get(configured)?.set(holders, numbers);
+    }
     return numbers;
   };
 }

@@ -140,7 +140,7 @@ export class Compactor {
     const { settled } = tables.drops;
     const { summary } = tables.manifest;
     const hidden = tables.set.all.filter(({ info }) => {
-      return settled.hidesTable(info, (keyspace) => summary.counts.has(keyspace));
+      return settled.hidesTable(info, (keyspace) => summary.keyspaces.includes(keyspace));
     });
     if (hidden.length === 0) return false;
     const removed = hidden.map(({ info }) => info.number);

@@ -17,7 +17,7 @@ import type { Random } from '../../host/host.ts';
 import type { LiveDrops } from '../drop-map.ts';
 import type { Change, SlotRange } from '../engine.ts';
 import type { ChangeTarget } from '../log/log-format.ts';
-import type { Summary } from '../slot-summary.ts';
+import type { SealedSummary, Summary } from '../slot-summary.ts';
 import type { ChangeView } from './change-view.ts';
 import { Memtable, MemtableMemory } from './memtable.ts';
 import { ARENA_BYTES_MAX } from './record-arena.ts';
@@ -38,7 +38,7 @@ export interface MemtableLimits {
 /** A memtable that takes no more changes, with the summary of all writes up to its last one. */
 export interface SealedMemtable {
   readonly memtable: Memtable;
-  readonly summary: Summary;
+  readonly summary: SealedSummary;
 }
 
 export interface TablesBelow {
@@ -151,7 +151,7 @@ export class MemtableStack implements ChangeTarget {
   seal(): void {
     assert(this.#active.lastSequence > 0, 'a memtable that is sealed has something to flush');
     this.#active.seal();
-    this.#sealed.push({ memtable: this.#active, summary: this.summary.copy() });
+    this.#sealed.push({ memtable: this.#active, summary: this.summary.sealed() });
     this.#keepFlushed(Math.max(0, this.#sealedMax - this.#sealed.length));
     this.#active = new Memtable(this.#random.u32(), this.#memory);
     this.#activeBytes = 0;

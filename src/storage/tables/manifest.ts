@@ -30,7 +30,7 @@ import { crc32 } from '../../base/checksum.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Disk } from '../../host/host.ts';
 import { type Drop, readSlotRange, writeSlotRange } from '../drop-map.ts';
-import { Summary } from '../slot-summary.ts';
+import { type SealedSummary, Summary } from '../slot-summary.ts';
 import { checkFormat, corruption } from '../storage-errors.ts';
 import type { TableInfo } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
@@ -57,8 +57,8 @@ export interface Manifest {
   readonly tables: readonly ManifestTable[];
   /** The drops up to `flushedSequence` that tables still need; they do not overlap. */
   readonly drops: readonly Drop[];
-  /** Summary of all writes up to `flushedSequence`. It never changes. */
-  readonly summary: Summary;
+  /** Summary of all writes up to `flushedSequence`. */
+  readonly summary: SealedSummary;
 }
 
 export interface ManifestTable {
@@ -72,7 +72,7 @@ export const EMPTY_MANIFEST: Manifest = {
   nextTable: 1,
   tables: [],
   drops: [],
-  summary: new Summary(),
+  summary: new Summary().sealed(),
 };
 
 /**
@@ -116,7 +116,7 @@ export function encodeManifest(manifest: Manifest): Buffer {
     writeSlotRange(writer, drop);
     writer.varint(drop.sequence);
   }
-  manifest.summary.writeTo(writer);
+  writer.raw(manifest.summary.bytes);
   writer.u32(crc32(writer.view()));
   return writer.copy();
 }
@@ -156,7 +156,7 @@ function decodeBody(reader: ByteReader): Manifest {
   for (let left = reader.varint(); left > 0; left--) {
     drops.push(decodeDrop(reader, flushedSequence));
   }
-  const summary = Summary.readFrom(reader);
+  const summary = Summary.readFrom(reader).sealed();
   reader.end();
   return { flushedSequence, firstSegment, nextTable, tables, drops, summary };
 }
