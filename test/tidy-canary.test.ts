@@ -208,7 +208,7 @@ test('documents', () => {
   const page = (text: string) => [{ path: 'docs/a.md', text }];
   const paths = new Set(['docs', 'docs/a.md', 'README.md']);
   const isBroken = (text: string) => documents.linkFindings(page(text), paths).length > 0;
-  equal(documents.missingDocuments(['README.md']).length, 5);
+  equal(documents.missingDocuments(['README.md']).length, 6);
   equal(documents.titleFindings(page('text')).length, 1);
   equal(documents.titleFindings(page('# A\n# B')).length, 1);
   equal(documents.titleFindings(page('# A\n```sh\n# comment\n```\n')).length, 0);

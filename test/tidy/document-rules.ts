@@ -18,6 +18,7 @@ export const EXPECTED_DOCUMENTS = [
   'CHANGELOG.md',
   'docs/disk-format.md',
   'docs/errors.md',
+  'docs/formats.md',
 ] as const;
 
 const LINK = /\]\(<?([^)\s>]+)>?(?:\s+"[^"]*")?\)/g;
