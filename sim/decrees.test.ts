@@ -108,6 +108,28 @@ test('changes of the topology outlast a power cut after them, and others follow'
   }
 });
 
+test('voters finish a change whose proposer has crashed after they accepted it', async () => {
+  let leftOpen = 0;
+  for (let afterMs = 1; afterMs <= 12 && leftOpen === 0; afterMs += 0.5) {
+    const story = await new Story().start(...NAMES);
+    const { cluster, world } = story;
+    cluster.change((latest) => withWanted(latest, { from: latest.wanted, to: 5 }));
+    await world.runFor(afterMs);
+    for (const name of NAMES) cluster.crash(name);
+    const disks = await world.settle(Promise.all(NAMES.map((name) => cluster.contents(name))));
+    if (!disks.some(({ accepted }) => accepted)) continue;
+    if (disks.every(({ topology }) => topology.epoch === 1)) leftOpen += 1;
+    await story.start(...NAMES);
+    await world.runFor(15_000);
+    deepEqual(
+      NAMES.map((name) => story.node(name).topology.wanted),
+      [5, 5, 5],
+    );
+    await world.settle(cluster.closeAll());
+  }
+  equal(leftOpen, 1, 'a crash came between the votes and the topology');
+});
+
 test('while births are unknown, all voters must be there', async () => {
   const story = await new Story().start(...NAMES);
   const voters = MEMBERS.map((member) => ({ member, birth: 0 }));

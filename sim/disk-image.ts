@@ -17,7 +17,8 @@ import { loadPurgeState } from '../src/replication/tombstone-gc/tombstone-collec
 import { slotOf } from '../src/ring/slot.ts';
 import type { Engine, ScanPage, ScanRange } from '../src/storage/engine.ts';
 import { type EngineOptions, openEngine } from '../src/storage/open-engine.ts';
-import type { PlacedTopology } from '../src/topology/topology.ts';
+import type { AgreedTopology, PlacedTopology } from '../src/topology/topology.ts';
+import { decodeTopology } from '../src/topology/topology-codec.ts';
 
 /** The contents of a disk. Keys are named `keyspace/key`. */
 export interface DiskContents {
@@ -35,6 +36,8 @@ export interface DiskImage extends DiskContents {
   readonly topology: PlacedTopology;
   /** By which decrees name this disk as a voter; undefined if it never had a vote, or lost it. */
   readonly birth: number | undefined;
+  /** The latest topology that it has accepted as a voter, decided or not. */
+  readonly accepted: AgreedTopology | undefined;
 }
 
 export interface DiskOwner {
@@ -67,8 +70,9 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
     hinted.add(nameOf(at.keyspace, at.key));
   }
   const absent = (name: string) => watermarks.objectAt(slotAtOf(name));
-  const birth = (await voteOn(engine))?.birth;
-  return { objects, absent, counts, hinted, topology, birth };
+  const vote = await voteOn(engine);
+  const accepted = vote?.accepted && decodeTopology(vote.accepted.value);
+  return { objects, absent, counts, hinted, topology, birth: vote?.birth, accepted };
 }
 
 async function readObjects(

@@ -6,7 +6,7 @@ import type { Address } from '../src/base/ids.ts';
 import { MoveProgress } from '../src/node/move-progress.ts';
 import type { Node } from '../src/node/node.ts';
 import { slotOf } from '../src/ring/slot.ts';
-import { changed } from '../src/topology/steps.ts';
+import { changed, renewed } from '../src/topology/steps.ts';
 import type { Addresses } from '../src/topology/topology.ts';
 import { LATEST, SimCluster } from './cluster.ts';
 import { SimWorld } from './sim-host.ts';
@@ -32,6 +32,12 @@ class Story {
 
   node(name: string): Node {
     return this.cluster.node(name) as Node;
+  }
+
+  /** Starts a node that is down with an empty disk, by the list that the cluster began with. */
+  async startEmpty(name: string): Promise<void> {
+    this.world.node(name).wipeDisk();
+    assert.ok(await this.world.settle(this.cluster.start(name)));
   }
 
   async put(name: string, key: string, value: string): Promise<string> {
@@ -258,6 +264,53 @@ test('a cluster that lost its only voter for good goes on after a recovery', asy
   assert.ok(await story.world.settle(story.cluster.join('n4'), 60_000));
   await story.balanced('n1', 'n4');
   await story.checkAll(2);
+});
+
+test('after most voters have lost their disks, a recovery names them again', async () => {
+  const story = await new Story(3).begin();
+  const { cluster, world } = story;
+  const recover = () => world.settle(story.node('n3').members.recover([]), 60_000);
+  await story.fill();
+  await world.settle(cluster.change(renewed));
+  await assert.rejects(recover(), /enough voters answer/);
+  for (const name of ['n1', 'n2']) cluster.crash(name);
+  await world.runFor(10_000);
+  await assert.rejects(recover(), /voters are down that may still decide: n[12],n[12]/);
+  for (const name of ['n1', 'n2']) await story.startEmpty(name);
+  await world.runFor(10_000);
+  assert.equal(await world.settle(cluster.join('n4'), 60_000), false);
+  await recover();
+  assert.ok(await world.settle(cluster.join('n4'), 60_000));
+  await story.balanced('n1', 'n2', 'n3', 'n4');
+  await story.checkAll(2);
+});
+
+test('a node with an empty disk is found when all others of its list have left', async () => {
+  const story = await new Story(3).begin();
+  const { cluster, world } = story;
+  await story.fill();
+  for (const name of ['n4', 'n5']) assert.ok(await world.settle(cluster.join(name), 60_000));
+  for (const name of ['n2', 'n3']) await story.leave(name);
+  await story.balanced('n1', 'n4', 'n5');
+  await world.runFor(5_000);
+  for (const name of ['n1', 'n2', 'n3']) cluster.crash(name);
+  await story.startEmpty('n1');
+  const { epoch } = story.node('n4').topology;
+  await world.runUntil(() => story.node('n1').topology.epoch >= epoch, 10_000);
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  await story.checkAll(3);
+});
+
+test('a whole list of members with empty disks stays by itself, and says why', async () => {
+  const story = await new Story(1).begin();
+  const { cluster, world } = story;
+  assert.ok(await world.settle(cluster.join('n2'), 60_000));
+  await story.balanced('n1', 'n2');
+  cluster.crash('n1');
+  await story.startEmpty('n1');
+  await world.runFor(10_000);
+  assert.equal(story.node('n1').topology.epoch, 1);
+  assert.ok(world.logLines().some(({ fields }) => /--join/.test(String(fields?.why))));
 });
 
 test('who has left and starts at other addresses is no member again', async () => {

@@ -69,6 +69,7 @@ const USUAL_REGRESSIONS: typeof REGRESSIONS = [
   [910_063, 'the oracles did not know the second attempt of a put whose client had given up'],
   [910_459, 'the oracle blamed a node that dropped a damaged slot after it had confirmed a write'],
   [910_515, 'the oracle took a watermark on the disk for one that was in effect'],
+  [910_678, 'a decision that nobody finished named voters that lost their disks one by one'],
 ];
 
 for (const [seed, what] of USUAL_REGRESSIONS) {

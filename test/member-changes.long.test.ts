@@ -3,6 +3,7 @@
 // nodes meanwhile, while clients work.
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
+import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TopologyReport } from '../src/node/store.ts';
@@ -138,4 +139,34 @@ test('a node is added, and another one removed', async (t) => {
     equal(slotsOf(newcomer.name), slotsOf('n4', before));
     deepEqual(await mistakesThrough(cluster, cluster.nodes.length - 1, ledger), []);
   });
+});
+
+test('kvorum recover names new voters, when most have lost their disks or are dead', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const [n1, n2, n3] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
+  const kvorum = (...args: string[]) => runKvorum([...args, '--url', n3.httpUrl]);
+  const redis = await n3.connect();
+  t.after(() => redis.close());
+  await redis.send('SET', 'kept', 'yes');
+  await cluster.join();
+  equal((await kvorum('leave', 'n4', '--wait')).code, 0);
+  await cluster.kill(3);
+  match((await kvorum('recover')).stderr, /enough voters answer/);
+
+  await Promise.all([cluster.kill(0), cluster.kill(1)]);
+  await n3.sees(1);
+  match((await kvorum('recover')).stderr, /kvorum recover --lost n[12],n[12]/);
+  for (const node of [n1, n2]) {
+    await rm(node.directory, { recursive: true });
+    await node.start();
+  }
+  await n3.sees(3);
+  const named = await kvorum('recover');
+  match(named.stdout, /^n\d, n\d, n\d decide about the members/, named.stderr);
+
+  await Promise.all([cluster.kill(0), cluster.kill(1)]);
+  const alone = await kvorum('recover', '--lost', 'n1,n2');
+  equal(alone.stdout, 'n3 decides about the members from now on\n', alone.stderr);
+  const isKept = async () => String(await redis.send('GET', 'kept').catch(String)) === 'yes';
+  await until('n3 serves what it has', isKept, PATIENT);
 });

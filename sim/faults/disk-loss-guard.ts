@@ -25,7 +25,8 @@
 // other.
 //
 // A majority of the voters must keep their votes, which are on the same disks: without it no
-// topology is decided until an operator names new ones (`kvorum recover`).
+// topology is decided until an operator names new ones (`kvorum recover`). That holds also for a
+// topology that voters have accepted and nobody has taken yet.
 //
 // The guard reads what a power cut would leave on the disks at this moment, not what nodes report.
 // The node has been down for longer than any request lasts, so every write that was acknowledged
@@ -180,12 +181,17 @@ export class DiskLossGuard {
   }
 
   #canDecideWithout(images: Images, lost: string): boolean {
-    const { members, voters } = this.#cluster.topology;
-    const left = voters.filter(({ member, birth }) => {
-      const name = members[member]?.name as string;
-      return birth === UNKNOWN_BIRTH || (name !== lost && images.get(name)?.birth === birth);
+    const { topology } = this.#cluster;
+    const open = [...images.values()].flatMap(({ accepted }) => {
+      return accepted !== undefined && accepted.epoch > topology.epoch ? [accepted] : [];
     });
-    return left.length >= quorumOf(voters);
+    return [topology, ...open].every(({ members, voters }) => {
+      const left = voters.filter(({ member, birth }) => {
+        const name = members[member]?.name as string;
+        return birth === UNKNOWN_BIRTH || (name !== lost && images.get(name)?.birth === birth);
+      });
+      return left.length >= quorumOf(voters);
+    });
   }
 
   #hasCopiesOfAcknowledged(images: Images, lost: string, copiesMin: number): boolean {

@@ -10,25 +10,28 @@ const HELP = `
 Examples:
   $ kvorum recover --lost n1,n2
   n3 decides about the members from now on
+  $ kvorum recover
+  n1, n2, n3 decide about the members from now on
 
 It is needed if kvorum leave --lost says that too few voters answer: no node can join or leave then.
 Keys with enough copies left are served all the time, the others again after it. Writes that only
 the lost nodes had are gone. These nodes must never come back: they would be a cluster of their own.
+Without --lost it is for voters that run again with empty disks, and so have no vote.
 KVORUM_HTTP_URL stands for --url.`;
 
 interface RecoverFlags extends HttpFlags {
-  readonly lost: string;
+  readonly lost?: string;
 }
 
 const TIMEOUT = '15s';
 
 export function defineRecover(command: Command): void {
   addHttpOptions(command, TIMEOUT)
-    .requiredOption('--lost <names>', 'the nodes that are dead for good: n1,n2')
+    .option('--lost <names>', 'the nodes that are dead for good: n1,n2')
     .addHelpText('after', HELP)
     .action(async (flags: RecoverFlags) => {
-      const path = `/v1/recovery?lost=${encodeURIComponent(flags.lost)}`;
-      const topology = (await postJson(flags, path)) as TopologyReport;
+      const query = flags.lost === undefined ? '' : `?lost=${encodeURIComponent(flags.lost)}`;
+      const topology = (await postJson(flags, `/v1/recovery${query}`)) as TopologyReport;
       if (flags.json) printJson(topology);
       else printData(`${outcomeText(topology)}\n`);
     });

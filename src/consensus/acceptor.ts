@@ -115,6 +115,11 @@ export class Acceptor {
     return { kind: 'accepted' };
   }
 
+  /** What it has promised and accepted. Rejects as voteOn(). */
+  async vote(): Promise<Vote | undefined> {
+    return this.#isStored ? this.#vote : await voteOn(this.#engine);
+  }
+
   /** Resolves when the vote is durable. */
   async #save(vote: Vote): Promise<void> {
     const { durable } = this.#engine.write([votePut(vote, !this.#isStored)], 0, 'upkeep');

@@ -171,8 +171,9 @@ export class MemberChanges {
   }
 
   /**
-   * Declares members lost although too few voters are left to decide it. Rejects with BAD_OPTION
-   * while enough of them answer: leave() does it then.
+   * Names new voters, and declares these members lost, although too few voters are left to decide
+   * it: the others are dead, or have lost their disks. Rejects with BAD_OPTION while enough of them
+   * can vote.
    */
   async recover(names: readonly string[]): Promise<void> {
     const { members, topology } = this.#map;
@@ -185,10 +186,18 @@ export class MemberChanges {
     const ids = new Set(indices.map((index) => (members[index] as ClusterMember).id));
     const next = recovered(topology, ids);
     const deciders = decidersOf(topology, next);
-    const answering = deciders.filter(({ member }) => this.#map.isAlive(member));
-    if (answering.length >= quorumOf(deciders)) {
-      const fix = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
+    const wiped = await this.#steward.withoutVote(deciders);
+    const able = deciders.filter((voter) => !wiped.includes(voter));
+    const down = able.filter(({ member }) => !this.#map.isAlive(member));
+    if (able.length - down.length >= quorumOf(deciders)) {
+      const leaves = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
+      const fix = leaves || 'Nothing has to be recovered.';
       throw new KvorumError('BAD_OPTION', 'enough voters answer to decide it in order', fix);
+    }
+    if (names.length === 0 && able.length >= quorumOf(deciders)) {
+      const absent = down.map(({ member }) => this.#nameOf(member)).join(',');
+      const fix = `Start them. If they are dead for good: kvorum recover --lost ${absent}`;
+      throw new KvorumError('BAD_OPTION', `voters are down that may still decide: ${absent}`, fix);
     }
     refuseImpossible(next, topology.configured);
     await this.#steward.recover((latest) => recovered(latest, ids));

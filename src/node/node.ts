@@ -295,6 +295,7 @@ export class Node implements Store {
     });
     this.servers = options.servers ?? new ServerLink();
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
+    const voter = new Acceptor(engine, random, this.#follower);
     this.#responder = new Responder(context, {
       servers: this.servers,
       coordinator: this.#coordinator,
@@ -302,7 +303,7 @@ export class Node implements Store {
       ...{ comparison, rounds: this.#rounds },
       flushes: new FlushMember(context),
       topologies: this.#follower,
-      voter: new Acceptor(engine, random, this.#follower),
+      voter,
     });
     const askWithin = (budgetMs: number) => {
       return anyMember(map.self, this.#responder, peers, budgetMs);
@@ -315,6 +316,7 @@ export class Node implements Store {
     this.#steward = new Steward({
       ...{ map, clock, log, follower: this.#follower },
       ...{ decrees: this.decrees, ask: askWithin(requestMs) },
+      vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
     });
     const { addresses, relieveAfterMs: afterMs = RELIEVE_AFTER_MS } = options;
@@ -337,7 +339,10 @@ export class Node implements Store {
       restMs: options.purgeRestMs ?? PURGE_REST_MS,
     });
     const say = (outgoing: Outgoing) => peers.gossip(outgoing);
-    const onTick = (nowMs: number) => context.admission.awake(nowMs);
+    const onTick = (nowMs: number) => {
+      context.admission.awake(nowMs);
+      this.#steward.tick(nowMs);
+    };
     this.#gossip = new GossipAgent({ map, clock, log, say, burden: () => this.#burden(), onTick });
   }
 

@@ -42,6 +42,7 @@ import type { GossipAgent } from './gossip-agent.ts';
 import { isWaitingFor, type OpenQuestion, QuestionTable } from './question-table.ts';
 import { SilentPeers } from './silent-peers.ts';
 import type { TopologyFollower } from './topology-follower.ts';
+import { UnknownMembers } from './unknown-members.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
   type FrameHeader,
@@ -92,7 +93,7 @@ export interface RemotePeersParts {
 export interface Hearers {
   readonly responder: Pick<Responder, 'answer'>;
   readonly gossip: Pick<GossipAgent, 'hear'>;
-  readonly topology: Pick<TopologyFollower, 'hear'>;
+  readonly topology: Pick<TopologyFollower, 'hear' | 'take'>;
 }
 
 export interface PeerCounters {
@@ -139,6 +140,7 @@ export class RemotePeers implements Peers, Receiver {
   readonly #deduplicator = new RequestDeduplicator();
   readonly #lags = new LagMeter();
   readonly #silentPeers = new SilentPeers();
+  readonly #unknownMembers: UnknownMembers;
   readonly #speaker: Speaker;
   /** Undefined until open() is called. No frame arrives before. */
   #hearers: Hearers | undefined;
@@ -159,6 +161,11 @@ export class RemotePeers implements Peers, Receiver {
     this.#questions = new QuestionTable(start);
     this.#clockStartMs = (1 + start) * CLOCK_STEP_MS;
     this.#turnEnd = new TurnEnd(parts.clock, (member) => this.#flush(member));
+    this.#unknownMembers = new UnknownMembers({
+      ...parts,
+      send: (to, message) => this.#endpoint?.send(to, this.#frameOf(message)),
+      take: (topology) => this.#hearers?.topology.take(topology),
+    });
   }
 
   /**
@@ -266,13 +273,19 @@ export class RemotePeers implements Peers, Receiver {
     if (address === undefined || this.#endpoint === undefined) return;
     const nowMs = this.#parts.clock.monotonicMs();
     if (message.kind === 'digest') this.#silentPeers.call(this.#endpoint, to, address, nowMs);
+    const frame = this.#frameOf({ kind: 'gossip', questionId: exchange, gossip: message });
+    this.counters.gossipBytesSent += frame.length;
+    this.#endpoint.send(address, frame, 'gossip');
+  }
+
+  /** A frame with this message alone, valid until the next message is written. */
+  #frameOf(message: Message): Buffer {
     const w = this.#message;
     w.clear();
     writeHeader(w, this.#speaker);
     setTime(w, this.#parts.replica.time);
-    writeMessage(w, { kind: 'gossip', questionId: exchange, gossip: message });
-    this.counters.gossipBytesSent += w.length;
-    this.#endpoint.send(address, w.view(), 'gossip');
+    writeMessage(w, message);
+    return w.view();
   }
 
   /** If a frame turns out to be malformed, the messages before that point have taken effect. */
@@ -283,7 +296,8 @@ export class RemotePeers implements Peers, Receiver {
       let isCopied = false;
       const header = readHeader(r);
       const member = this.#memberOf(header, from);
-      if (member === undefined) return;
+      if (member === 'unknown') this.#unknownMembers.hear(r, from);
+      if (typeof member !== 'number') return;
       if (this.#parts.map.members[member]?.peerAddress !== from.address) {
         this.#parts.map.foundAt(member, { peerAddress: from.address });
       }
@@ -327,11 +341,14 @@ export class RemotePeers implements Peers, Receiver {
     }
   }
 
-  /** The member that sent a frame; undefined if the frame comes from outside the cluster. */
+  /**
+   * The member that sent a frame; `unknown` if it has joined in a later epoch, undefined if the
+   * frame comes from outside the cluster.
+   */
   #memberOf(
     { sender, clusterTag, epoch, takesDecrees }: FrameHeader,
     from: Sender,
-  ): MemberIndex | undefined {
+  ): MemberIndex | 'unknown' | undefined {
     const { map, log } = this.#parts;
     const member = map.memberNumbered(sender);
     const isOfCluster = clusterTag === map.clusterTag;
@@ -342,8 +359,7 @@ export class RemotePeers implements Peers, Receiver {
     if (isOfCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isOfCluster && isLost) map.heardLost(member);
-    // A node that has just joined may speak before this one has heard of it.
-    if (isOfCluster && !isLost && epoch > map.epoch) return undefined;
+    if (isOfCluster && !isLost && epoch > map.epoch) return isOld ? undefined : 'unknown';
     const why = isLost ? LOST : isOld ? OLD : isOfCluster ? NO_MEMBER : OTHER_CLUSTER;
     log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, why });
     return undefined;

@@ -5,11 +5,14 @@
 // In every round it asks all nodes how far they are. When those with slots have taken the present
 // topology, it proposes the next step of the slots that move; when all slots rest and a member has
 // too many or too few of them, it makes a plan.
+//
+// Every voter also finishes a decision whose proposer has crashed or given up. Otherwise it would
+// take effect with the next change, perhaps months later, and name voters that are long gone.
 
 import { messageOf } from '../base/errors.ts';
 import { SlotSet } from '../base/slot-set.ts';
-import { UNKNOWN_BIRTH } from '../consensus/acceptor.ts';
-import type { Decision, Proposal } from '../consensus/proposer.ts';
+import { UNKNOWN_BIRTH, type Vote } from '../consensus/acceptor.ts';
+import { type Decision, type Proposal, quorumOf } from '../consensus/proposer.ts';
 import type { Clock, Log, Timer } from '../host/host.ts';
 import { slotsTakenBy } from '../replication/anti-entropy/hand-over.ts';
 import type { Answer, MemberIndex } from '../replication/protocol/cluster-view.ts';
@@ -54,6 +57,8 @@ export interface StewardParts {
   readonly log: Log;
   readonly follower: TopologyFollower;
   readonly decrees: Decrees;
+  /** What this node has promised and accepted as a voter. */
+  readonly vote: () => Promise<Vote | undefined>;
   /** Average size of a slot on this node; undefined if it has none. */
   readonly slotBytes: () => number | undefined;
   /** Sends a request to any member, including this node. */
@@ -75,9 +80,35 @@ export class Steward {
   readonly #downSinceMs = new Map<MemberIndex, number>();
   /** By which topologies name this node as a voter; undefined until it was read. */
   #birth: number | undefined;
+  /** Monotonic time of the next look at the vote of this node. */
+  #voteDueMs: number;
 
   constructor(parts: StewardParts) {
     this.#parts = parts;
+    this.#voteDueMs = parts.clock.monotonicMs() + DECIDE_MS;
+  }
+
+  /** Call this regularly. */
+  tick(nowMs: number): void {
+    if (nowMs < this.#voteDueMs || this.#isClosed) return;
+    const { clock, log } = this.#parts;
+    this.#voteDueMs = Number.POSITIVE_INFINITY;
+    this.#finishAccepted()
+      .catch((error) => log.warn('topology not changed', { why: messageOf(error) }))
+      .finally(() => {
+        this.#voteDueMs = clock.monotonicMs() + DECIDE_MS;
+      });
+  }
+
+  async #finishAccepted(): Promise<void> {
+    const { map } = this.#parts;
+    if (!map.topology.voters.some(({ member }) => member === map.self)) return;
+    const vote = await this.#parts.vote();
+    if (vote?.accepted === undefined || vote.epoch !== map.epoch + 1) return;
+    const next = decodeTopology(vote.accepted.value);
+    const voters = decidersOf(map.topology, next);
+    const alive = voters.filter(({ member }) => map.isAlive(member));
+    if (alive.length >= quorumOf(voters)) await this.#propose(next, DECIDE_MS);
   }
 
   /** Call this at the start, and whenever the topology has changed. */
@@ -130,6 +161,16 @@ export class Steward {
     const next = withLastOfLost(change(map.topology), map.beyondIncarnation);
     follower.take(encodeTopology(withVoters({ ...next, voters: [] }, births)));
     await Promise.all([this.#states(), follower.remembers(next.epoch)]);
+  }
+
+  /** Those of the voters that say that they have lost their votes, with their disks. */
+  async withoutVote(voters: readonly Voter[]): Promise<Voter[]> {
+    const { decrees, map } = this.#parts;
+    const alive = voters.map(({ member }) => member).filter((member) => map.isAlive(member));
+    const births = await decrees.birthsOf(alive);
+    return voters.filter(({ member, birth }) => {
+      return birth !== UNKNOWN_BIRTH && (births.get(member) ?? birth) !== birth;
+    });
   }
 
   /**

@@ -111,7 +111,11 @@ const LeaveQuery = Type.Object(
 const ChangeBody = Type.Object({ capacity: Member.capacity }, { additionalProperties: false });
 
 const RecoveryQuery = Type.Object(
-  { lost: Type.String({ minLength: 1, description: 'Names of dead members: n1,n2.' }) },
+  {
+    lost: Type.Optional(
+      Type.String({ minLength: 1, description: 'Names of dead members: n1,n2.' }),
+    ),
+  },
   { additionalProperties: false },
 );
 
@@ -294,15 +298,16 @@ function addCancel(app: FastifyInstance, view: NodeView): void {
 function addRecovery(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'recoverCluster',
-    summary: 'Go on without members, although too few voters are left to decide it',
-    description: 'Refused while enough of them answer. If the others come back, nobody hears them.',
+    summary: 'Name new voters, because most are dead or have lost their disks',
+    description:
+      'Refused while enough of them can vote. If lost ones come back, nobody hears them.',
     tags: TAGS,
     querystring: RecoveryQuery,
-    response: changeAnswers('They are lost, and the cluster has new voters.'),
+    response: changeAnswers('The cluster has new voters, and the named members are lost.'),
   };
   type Route = { Querystring: Static<typeof RecoveryQuery> };
   app.post<Route>('/v1/recovery', { schema }, async ({ query }, reply) => {
-    const names = query.lost.split(',').map((name) => name.trim());
+    const names = query.lost?.split(',').map((name) => name.trim()) ?? [];
     for (const name of names) memberIn(view, name);
     await runningIn(view).members.recover(names);
     return reply.code(202).send(runningIn(view).members.report());

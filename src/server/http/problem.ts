@@ -239,7 +239,7 @@ export function indeterminateChange({ voters, needed }: Undecided): Problem {
     needed === voters.length ? `not all of ${names}` : `fewer than ${needed} of ${names}`;
   const message = `${enough} agreed in time, and they decide who belongs to the cluster`;
   const again = 'Start those that are down and ask again, which is safe: it happens once.';
-  const fix = `${again} If most of them are dead for good, see kvorum recover --help.`;
+  const fix = `${again} If most of them are dead or lost their disks, see kvorum recover --help.`;
   return { status: 504, code: 'INDETERMINATE', message, fix };
 }
 
