@@ -5,6 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../src/base/ids.ts';
 import { isThorough, seedsFrom } from '../src/base/test-repeats.ts';
+import type { Sibling } from '../src/causality/siblings.ts';
 import type { Change, WriteOutcome } from '../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../src/replication/protocol/keyspace.ts';
 import { SimCluster } from './cluster.ts';
@@ -108,3 +109,29 @@ for (const seed of seedsFrom(1, 3)) {
     t.diagnostic(`${values} of ${counts.acknowledged}, unknown ${counts.unknown}`);
   });
 }
+
+test('a node that knows a member from hearsay only makes counts that add up', async () => {
+  const counts = new Counts(1);
+  const { cluster, world } = counts;
+  await counts.open();
+  cluster.crash('n1');
+  world.network.partition(['n1'], ['n3']);
+  await world.settle(cluster.start('n1'));
+  await world.runUntil(() => cluster.wouldAsk('n1', 'n3'));
+  const keys = Array.from({ length: 20 }, (_, n) => Buffer.from(`key-${n}`));
+  const change = { kind: 'edit', name: 'add', words: [Buffer.from('1')] } as const;
+  const adding = Promise.all(keys.map((key) => counts.write('n1', key, change)));
+  const outcomes = await world.settle(adding, 10_000);
+  const counted = keys.filter((_, place) => outcomes[place]?.kind === 'ok');
+  ok(counted.length > 0);
+  world.network.healAll();
+  await world.runFor(10_000);
+  for (const key of counted) {
+    const read = { keyspace: 0 as KeyspaceNumber, key, r: 3 };
+    const outcome = await world.settle(cluster.node('n2')!.get(read));
+    ok(outcome.kind === 'found');
+    // A plain value has no shares, and would replace what the other side has counted.
+    const [{ counter }] = outcome.values as [Sibling];
+    equal(counter?.shares.length, 1, `${key}`);
+  }
+});

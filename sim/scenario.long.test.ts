@@ -67,9 +67,8 @@ const USUAL_REGRESSIONS: typeof REGRESSIONS = [
   [901_378, 'a leader dropped its damaged slot, and went on answering from it'],
   [901_394, 'an empty replica counted because all had answered, though one then failed'],
   [910_063, 'the oracles did not know the second attempt of a put whose client had given up'],
-  [910_459, 'the oracle blamed a node that dropped a damaged slot after it had confirmed a write'],
-  [910_515, 'the oracle took a watermark on the disk for one that was in effect'],
   [910_678, 'a decision that nobody finished named voters that lost their disks one by one'],
+  [911_872, 'the oracle missed the copies of hints on a node that had dropped a damaged slot'],
 ];
 
 for (const [seed, what] of USUAL_REGRESSIONS) {

@@ -4,8 +4,8 @@
 //   O9   forgotten: a node that holds a slot never loses what it had durably. It still has the
 //        value, or one that replaced it, or a purge watermark that covers it. Other replicas would
 //        soon repair such a loss, so it must be checked on each disk alone.
-//   O6   unaccounted: each hint has the copy that it refers to, except after a flush, which removes
-//        the copies and leaves the hints until their delivery.
+//   O6   unaccounted: each hint has the copy that it refers to, except after a flush or a drop
+//        of damaged slots. They remove the copies and leave the hints until their delivery.
 
 import { isSameDot } from '../../src/causality/dot.ts';
 import { type StoredObject, subsumes } from '../../src/causality/siblings.ts';
@@ -104,7 +104,7 @@ export class DiskInspector {
     const hollow = [...now.image.hinted].filter((key) => {
       return isNothing(objectOn(now.image, key)) && !this.#history.isFlushed(key);
     });
-    if (hollow.length > 0) {
+    if (hollow.length > 0 && !this.#history.droppedMs.has(name)) {
       this.#history.violations.push(`unaccounted: ${name} has hints of [${hollow}], and no copies`);
     }
     if (before === undefined) return;

@@ -24,6 +24,7 @@ import { extraMs } from './admission.ts';
 import type { ReplicationContext } from './context.ts';
 import type { Edit } from './edit/edit.ts';
 import { editByTrial } from './edit-by-trial.ts';
+import { EditSupport } from './edit-support.ts';
 import { Forwarder, isRequestError } from './forwarder.ts';
 import type { LeaderClocks } from './linearizable/leader-clocks.ts';
 import type { Place } from './linearizable/linear-keys.ts';
@@ -99,6 +100,7 @@ export class Coordinator {
   readonly hedges = noHedges();
   readonly #context: ReplicationContext;
   readonly #merger: Merger;
+  readonly #edits: EditSupport;
   readonly #forwarder: Forwarder;
   readonly #succession: Succession;
   readonly #linear: LinearRequests;
@@ -112,6 +114,7 @@ export class Coordinator {
     this.#merger = merger;
     this.reader = new QuorumReader(context, this.hedges);
     this.#forwarder = new Forwarder(context, this.hedges);
+    this.#edits = new EditSupport(context);
     this.#succession = new Succession(context);
     this.#linear = new LinearRequests(context);
     this.ownDisk = new DeadlineSweep(context.clock);
@@ -207,9 +210,12 @@ export class Coordinator {
     if (request.context !== undefined) refuseFutureIncarnations(request.context, clock.wallMs());
     if (located.keyspace.isLinearizable) return this.#linear.write(request, placeOf(located));
     const need = this.#needOfWrite(request, located);
+    const asking = this.#whenEditsKnown(request, located);
+    if (asking !== undefined) return asking.then(() => this.write(request, endMs));
     const { change } = request;
     if (change.kind === 'edit' || change.kind === 'put-all') {
-      const isKnown = this.#leadersTakeEdits(located);
+      // Whoever leads the slot now, or after the next failure.
+      const isKnown = this.#edits.isAt(this.#coordinators(located));
       if (change.kind === 'put-all') {
         if (!isKnown) return { kind: 'not-applied', ...noProgress(need), why: OLD_RELEASE };
       } else if (!isKnown || located.keyspace.merge !== undefined) {
@@ -229,25 +235,10 @@ export class Coordinator {
     }
   }
 
-  /**
-   * Whether every member of the cluster runs a release that knows edits, and with them counters.
-   * Only of one that has been down all the time that is taken for granted.
-   */
-  #allTakeEdits(): boolean {
-    const { peers, view } = this.#context;
-    for (let member = 0; member < view.memberCount; member++) {
-      if (!view.isPresent(member) || member === view.self) continue;
-      if (!(peers.takesEdits(member) ?? !view.isAlive(member))) return false;
-    }
-    return true;
-  }
-
-  /** Whether whoever leads the slot now, or after the next failure, knows edits. */
-  #leadersTakeEdits(located: LocatedKey): boolean {
-    const { peers, view } = this.#context;
-    return this.#coordinators(located).every((member) => {
-      return member === view.self || !view.isAlive(member) || peers.takesEdits(member) === true;
-    });
+  /** Undefined unless the write has to wait until it is known who takes edits. */
+  #whenEditsKnown({ change }: WriteRequest, { at }: LocatedKey): Promise<unknown> | undefined {
+    const isEdit = change.kind === 'edit' || change.kind === 'put-all';
+    return isEdit ? this.#edits.whenKnown(at) : undefined;
   }
 
   #editByTrial(request: WriteRequest, change: Edit): Promise<WriteOutcome> {
@@ -271,6 +262,8 @@ export class Coordinator {
     const { isLinearizable } = located.keyspace;
     if (isLinearizable) return this.#linear.writeForwarded(request, placeOf(located), lateMs);
     const need = this.#needOfWrite(request, located);
+    const asking = this.#whenEditsKnown(request, located);
+    if (asking !== undefined) return asking.then(() => this.writeForwarded(request, lateMs));
     const { keyspace, at } = located;
     // The sender may take this node for the leader by a topology that one of the two has not taken.
     const isOpen = isContested(this.#context.view, keyspace, at.slot);
@@ -340,7 +333,7 @@ export class Coordinator {
       const targets = located.holders.map((member) => this.#context.view.nodeNumber(member));
       return this.#put(request, located, { need, deadlineMs, targets });
     }
-    const mayCount = request.change.kind === 'edit' && this.#allTakeEdits();
+    const mayCount = request.change.kind === 'edit' && this.#edits.isEverywhere();
     const terms = { need, deadlineMs, targets: NOBODY, mayCount };
     if (needsRead(request)) return this.#readAndWrite(request, located, terms);
     return this.#put(request, located, terms);
