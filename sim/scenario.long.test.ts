@@ -77,6 +77,11 @@ for (const [seed, what] of USUAL_REGRESSIONS) {
   });
 }
 
+test('seed 930362: a replacement came again after its cancellation, and a member left', async () => {
+  const { findings } = await runScenario(930_362, { faultProfile: { hasMoves: true } });
+  assert.deepEqual(findings, []);
+});
+
 for (const canary of CANARIES) {
   test(`canary: ${canary.name}`, async () => {
     for (let seed = 1; seed <= 40; seed++) {

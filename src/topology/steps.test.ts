@@ -182,6 +182,19 @@ test('who cancels a change also cancels the number of nodes that led to it', () 
   equal(cancelled(planned(other, 3)).wanted, 6, 'that was about who, not how many');
 });
 
+test('a replacement that is asked for again after it was cancelled removes nobody', () => {
+  const grown = joining();
+  const four = { ...grown, placement: { owners: grown.placement.moving?.owners as Uint16Array } };
+  const old = { id: member(4).id, to: 'leaving' } as const;
+  const back = cancelled(planned(replaced(four, member(5), old), 3));
+  const { members } = replaced(back, member(5), old);
+  const leaving = members.filter(({ membership }) => membership === 'leaving');
+  deepEqual(
+    leaving.map(({ name }) => name),
+    ['n5'],
+  );
+});
+
 test('another capacity is cancelled once the old one is set', () => {
   const four = {
     ...joining(),

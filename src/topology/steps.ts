@@ -297,14 +297,17 @@ export function atItsPlace<Told extends Pick<ClusterMember, 'id' | 'capacity'>>(
 
 /**
  * Adds a member that takes the place of another one. Both changes stand in one topology, so the
- * next plan moves the slots of the one to the other. Throws BAD_OPTION.
+ * next plan moves the slots of the one to the other. Who is a member already replaces nobody: the
+ * request may come again after the plan was cancelled. Throws BAD_OPTION.
  */
 export function replaced(
   topology: AgreedTopology,
   member: ClusterMember,
   { id, to }: { readonly id: NodeId; readonly to: 'leaving' | 'lost' },
 ): AgreedTopology {
-  const { members } = changed(joined(topology, member), id, { membership: to });
+  const isMember = topology.members.some((each) => each.id === member.id && isPresent(each));
+  const grown = joined(topology, member);
+  const { members } = isMember ? grown : changed(grown, id, { membership: to });
   return next(topology, { members });
 }
 
