@@ -77,7 +77,7 @@ for (const [seed, what] of USUAL_REGRESSIONS) {
   });
 }
 
-test('seed 930362: a replacement came again after its cancellation, and a member left', async () => {
+test('seed 930362: a cancelled replacement was asked for again, and a member left', async () => {
   const { findings } = await runScenario(930_362, { faultProfile: { hasMoves: true } });
   assert.deepEqual(findings, []);
 });
