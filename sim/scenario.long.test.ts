@@ -77,10 +77,17 @@ for (const [seed, what] of USUAL_REGRESSIONS) {
   });
 }
 
-test('seed 930362: a cancelled replacement was asked for again, and a member left', async () => {
-  const { findings } = await runScenario(930_362, { faultProfile: { hasMoves: true } });
-  assert.deepEqual(findings, []);
-});
+/** The same for runs in which members come and go. */
+const MOVE_REGRESSIONS: typeof REGRESSIONS = [
+  [930_362, 'a cancelled replacement was asked for again, and a member left'],
+  [931_026, 'the simulator gave up a rotten disk before a node with hints was back'],
+];
+
+for (const [seed, what] of MOVE_REGRESSIONS) {
+  test(`seed ${seed}: ${what}`, async () => {
+    assert.deepEqual((await runScenario(seed, { faultProfile: { hasMoves: true } })).findings, []);
+  });
+}
 
 for (const canary of CANARIES) {
   test(`canary: ${canary.name}`, async () => {

@@ -323,8 +323,12 @@ async function rebuildAll({ world, cluster, history, faults }: Run): Promise<voi
   const { names } = cluster;
   for (const name of names.filter((each) => faults.isRefusing(each))) {
     cluster.crash(name);
-    await heal({ world, cluster, history, names: names.filter((each) => each !== name) });
-    const isReplaced = await world.settle(faults.replaceRotten(name));
+    const replace = async () => {
+      await heal({ world, cluster, history, names: names.filter((each) => each !== name) });
+      return await world.settle(faults.replaceRotten(name));
+    };
+    // A member that was to be lost and was spared may come back meanwhile, and bring its hints.
+    const isReplaced = (await replace()) || (await replace());
     if (!isReplaced) history.violations.push(`lost: ${name} had the last copy of something`);
   }
   await heal({ world, cluster, history, names });
