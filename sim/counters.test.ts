@@ -110,7 +110,7 @@ for (const seed of seedsFrom(1, 3)) {
   });
 }
 
-test('a node that knows a member from hearsay only makes counts that add up', async () => {
+test('counts add up also on a node that has heard of a member only through gossip', async () => {
   const counts = new Counts(1);
   const { cluster, world } = counts;
   await counts.open();

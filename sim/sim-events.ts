@@ -127,6 +127,7 @@ export class SimEvents {
 
 /** Resolves when no promise job is left to run. */
 async function drainPromiseJobs(): Promise<void> {
+  // Asked for outside of a promise job, the tick would come before them.
   await undefined;
   await new Promise((resolve) => process.nextTick(resolve));
 }

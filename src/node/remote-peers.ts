@@ -359,7 +359,7 @@ export class RemotePeers implements Peers, Receiver {
     if (isOfCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isOfCluster && isLost) map.heardLost(member);
-    if (isOfCluster && !isLost && epoch > map.epoch) return isOld ? undefined : 'unknown';
+    if (isOfCluster && !isLost && epoch > map.epoch) return 'unknown';
     const why = isLost ? LOST : isOld ? OLD : isOfCluster ? NO_MEMBER : OTHER_CLUSTER;
     log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, why });
     return undefined;

@@ -16,8 +16,8 @@ import { type Message, readMessage } from './wire.ts';
 const PATIENCE_MS = 2_000;
 
 const SPLIT =
-  'it has joined a cluster with this name and these members, of which they know nothing: ' +
-  'if they lost their disks, start them with empty ones and --join';
+  'it joined this cluster before the nodes of this list lost their disks: ' +
+  'start them with empty directories and --join';
 
 export interface UnknownMembersParts {
   readonly map: ClusterMap;
