@@ -17,20 +17,24 @@ const ASK = {
     COMP_CWORD=$((\${#COMP_WORDS[@]} - 1))
     _kvorum
     printf '%s\\n' "\${COMPREPLY[@]}"`,
-  // zsh completes only in a terminal, so it gets one of its own, where compadd prints what it adds.
+  // zsh completes only in a terminal, so it gets one of its own, where compadd notes what it adds.
+  // Nothing is typed there: keys that come before the line editor runs are the terminal's to edit.
   zsh: (script: string, line: string) => `
+    : > offered
+    > .zshrc <<'END'
+autoload -U compinit; compinit -u -d ./dump; source '${script}'
+compadd() {
+  if [[ \${@[1,(i)(-|--)]} == *-(O|A|D)\\ * ]]; then builtin compadd "$@"; return; fi
+  local -a added; builtin compadd -A added "$@"; print -rl -- $added >> offered
+}
+zle -C offer complete-word _main_complete
+zle-line-init() { LBUFFER='${line}'; zle offer; exit }
+zle -N zle-line-init
+END
     zmodload zsh/zpty
-    zpty z zsh -f -i
-    zpty -w z 'PROMPT=; autoload -U compinit; compinit -u -d ./dump; source ${script}'
-    zpty -w z 'compadd() {
-      if [[ \${@[1,(i)(-|--)]} == *-(O|A|D)\\ * ]]; then builtin compadd "$@"; return; fi
-      local -a added; builtin compadd -A added "$@"; (( $#added )) && print -rl -- "<"$^added">"
-    }'
-    zpty -w z 'zle -C offer complete-word _main_complete; bindkey "^I" offer; print REA""DY'
-    zpty -r -m z out '*READY*'
-    zpty -w -n z '${line}'$'\\t\\x15print DO""NE\\n'
-    zpty -r -m z out '*DONE*'
-    print -r -- $out | grep -o '<[^<>]*>' | tr -d '<>'`,
+    zpty z ZDOTDIR=. zsh --no-global-rcs -i
+    zpty -r z > /dev/null
+    cat offered`,
   fish: (script: string, line: string) => `source '${script}'; complete -C'${line}' | cut -f1`,
 };
 
