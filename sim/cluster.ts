@@ -52,6 +52,7 @@ export const TINY_STORAGE: EngineOptions = {
   verifies: 'all',
   reserve: { kind: 'bytes', bytes: 100 },
   scrubPeriodMs: 2_000,
+  givenUpWaitMs: 0,
 };
 
 /** Marks names of machines that only read the copy of a disk and run no node. */

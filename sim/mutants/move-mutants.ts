@@ -57,7 +57,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: 'slots that have moved away are kept',
     file: 'src/replication/given-up-slots.ts',
-    text: 'dropSlots(context, rounds, keyspace, slots);',
+    text: "dropSlots(context, rounds, keyspace, slots, 'giveUp');",
     becomes: '',
     faultProfile: ['hasMoves'],
   },

@@ -2,7 +2,7 @@
 
 import { type Address, asNodeId } from '../base/ids.ts';
 import type { Keyspace } from '../replication/protocol/keyspace.ts';
-import { changed, isBalanced, joined, planned } from '../topology/steps.ts';
+import { anyOwnersAmong, changed, isBalanced, joined, planned } from '../topology/steps.ts';
 import {
   type AgreedTopology,
   balancedCopies,
@@ -58,4 +58,15 @@ export function withNextPlan(
   const resting = { ...topology, placement: { owners: (placement.moving ?? placement).owners } };
   const next = isBalanced(resting) ? resting : planned(resting, balancedCopies(keyspaces));
   return new PlacedTopology({ ...next, keyspaces });
+}
+
+/**
+ * Throws what withNextPlan() would, without the time that a plan takes: whether members can serve
+ * the keyspaces does not depend on which slots each of them owns.
+ */
+export function refuseImpossible(topology: AgreedTopology, keyspaces: readonly Keyspace[]): void {
+  const { members, placement } = topology;
+  const resting = { ...topology, placement: { owners: (placement.moving ?? placement).owners } };
+  const owners = isBalanced(resting) ? resting.placement.owners : anyOwnersAmong(members);
+  new PlacedTopology({ ...topology, placement: { owners }, keyspaces });
 }

@@ -9,7 +9,6 @@ import { KvorumError } from '../base/errors.ts';
 import type { ClusterId } from '../base/ids.ts';
 import { UNKNOWN_BIRTH } from '../consensus/acceptor.ts';
 import { quorumOf } from '../consensus/proposer.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
 import { type KeyspaceCopies, refuseOtherCopies } from '../topology/keyspace-copies.ts';
 import {
   atItsPlace,
@@ -30,7 +29,7 @@ import {
   type Layout,
 } from '../topology/topology.ts';
 import { encodeTopology } from '../topology/topology-codec.ts';
-import { type ChangeIdea, withIdea, withNextPlan } from './change-preview.ts';
+import { type ChangeIdea, refuseImpossible, withIdea, withNextPlan } from './change-preview.ts';
 import { type ClusterMap, copyWarnings } from './cluster-map.ts';
 import type { MovePreview, MoveProgress, Moves } from './move-progress.ts';
 import { decidersOf, type Steward } from './steward.ts';
@@ -295,11 +294,6 @@ export class MemberChanges {
   #nameOf(index: number): string {
     return this.#map.members[index]?.name ?? '';
   }
-}
-
-/** Throws what the plan that follows from this topology would meet. */
-function refuseImpossible(topology: AgreedTopology, keyspaces: readonly Keyspace[]): void {
-  withNextPlan(topology, keyspaces);
 }
 
 function isSame(known: ClusterMember, member: Partial<ClusterMember>): boolean {

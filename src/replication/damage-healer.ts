@@ -258,6 +258,7 @@ export function dropSlots(
   rounds: RoundMember,
   { number: keyspace }: Keyspace,
   slots: readonly Slot[],
+  how: 'drop' | 'giveUp' = 'drop',
 ): void {
   for (const slot of slots) {
     rounds.leave({ keyspace, slot });
@@ -266,7 +267,7 @@ export function dropSlots(
   }
   if (slots.length === 0) return;
   const spans = SlotSet.of(slots).spans();
-  engine.drop(...spans.map((span) => ({ keyspace, ...span })));
+  engine[how](...spans.map((span) => ({ keyspace, ...span })));
   expiring.recount(keyspace);
 }
 

@@ -55,7 +55,7 @@ async function dropIn(
       const slots = free.slice(from, from + SLOTS_TOGETHER).filter((slot) => {
         return !written.has(slot) && !view.holders(keyspace, slot).includes(view.self);
       });
-      dropSlots(context, rounds, keyspace, slots);
+      dropSlots(context, rounds, keyspace, slots, 'giveUp');
       dropped += slots.length;
       await new Promise<void>((resolve) => clock.after(0, resolve));
     }

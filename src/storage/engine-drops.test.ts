@@ -1,15 +1,16 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
-import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+import { asNodeId, type KeyspaceNumber, type Slot } from '../base/ids.ts';
 import { checkDirectory } from './directory-check.ts';
 import type { Change, Engine, Reader, ScanPage, ScanRange, SlotRange } from './engine.ts';
 import type { EngineOptions } from './open-engine.ts';
-import { EVERYTHING, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
+import { EVERYTHING, OWNER, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 
 /** A memtable holds five writes of this file. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };
 const VALUE = 'v'.repeat(80);
+const RESERVED = 100_000;
 
 function slots(fromSlot: number, toSlot: number, keyspace = 0): SlotRange {
   const [from, to] = [fromSlot as Slot, toSlot as Slot];
@@ -82,6 +83,45 @@ test('a dropped keyspace takes its tables with it, unread, and is forgotten', as
   await fill(server, engine, 6);
   equal(engine.stats().liveDrops, 0);
   equal((await server.settle(scanAll(engine))).length, 6);
+});
+
+test('slots that are given up in waves share one flush, at another time on each node', async () => {
+  const freedMs = new Set<number>();
+  for (const digit of ['1', '2', '3']) {
+    const server = new TestServer();
+    const engine = await server.restart(TINY, { ...OWNER, nodeId: asNodeId(digit.repeat(40)) });
+    await fill(server, engine, 20);
+    const before = tables(server);
+    for (const wave of [slots(0, 499), slots(500, 999), slots(1_000, 16_383)]) {
+      await server.settle(engine.giveUp(wave).durable);
+      await server.world.runFor(8_000);
+    }
+    equal(await keysOf(server, engine), '');
+    deepEqual(tables(server), before);
+    let waitedMs = 24_000;
+    for (; tables(server).length > 0 && waitedMs < 70_000; waitedMs += 1_000) {
+      await server.world.runFor(1_000);
+    }
+    ok(waitedMs > 30_000 && waitedMs <= 63_000, `${waitedMs} ms`);
+    freedMs.add(waitedMs);
+  }
+  equal(freedMs.size, 3);
+});
+
+test('the flush of given-up slots comes soon after a drop, and when space gets low', async () => {
+  const hurries: ((server: TestServer, engine: Engine) => unknown)[] = [
+    (_, engine) => engine.drop(slots(0, 0, 1)),
+    (server) => server.machine.directory.setCapacity(RESERVED),
+  ];
+  for (const hurry of hurries) {
+    const server = new TestServer();
+    const engine = await server.restart({ ...TINY, reserve: { kind: 'bytes', bytes: RESERVED } });
+    await fill(server, engine, 20);
+    await server.settle(engine.giveUp(EVERYTHING).durable);
+    hurry(server, engine);
+    await server.world.runFor(15_000);
+    deepEqual(tables(server), []);
+  }
 });
 
 test('other keyspaces stay, and what is between two of them is compacted away', async () => {

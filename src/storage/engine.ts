@@ -174,6 +174,8 @@ export interface Engine extends Reader {
    * reserve too, and throws DISK_FULL only when the log itself has no space.
    */
   drop(...ranges: readonly SlotRange[]): Written;
+  /** As drop(), for slots of which more will follow: unless space is low, theirs is freed later. */
+  giveUp(...ranges: readonly SlotRange[]): Written;
   /**
    * Drops the range and writes the changes, in one piece: a crash leaves both or neither. Throws as
    * write() does for the use `drop`; then nothing has changed.

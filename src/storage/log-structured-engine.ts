@@ -8,6 +8,7 @@
 // that is in no table is in the log. The engine holds the lock of the data directory.
 
 import { assert } from '../base/assert.ts';
+import { crc32 } from '../base/checksum.ts';
 import type { KvorumError } from '../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { DiskLock, Host, Timer } from '../host/host.ts';
@@ -67,6 +68,7 @@ export interface EngineLimits extends CommitLogOptions {
   readonly largeValueBytes: number;
   readonly compaction: CompactorOptions;
   readonly scrubPeriodMs: number;
+  readonly givenUpWaitMs: number;
 }
 
 /**
@@ -96,7 +98,7 @@ export class LogStructuredEngine implements Engine {
   #view: LayeredView;
   #closing: Promise<void> | undefined;
   /** Starts the flush of drops, and of deletes while space is low. */
-  #freeing: Timer | undefined;
+  #freeing: { readonly timer: Timer; readonly isLate: boolean } | undefined;
   /** Delayed confirmation of the latest batch, shared by all of its writes. */
   #delay: { readonly durable: Promise<void>; readonly later: Promise<void> } | undefined;
   #counts = { writesDelayed: 0, writesRefused: 0, corruptReads: 0 };
@@ -151,7 +153,10 @@ export class LogStructuredEngine implements Engine {
       progress: recovered.scrubProgress,
     });
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
-    recovered.space.onLow = () => this.#compactor.poke();
+    recovered.space.onLow = () => {
+      this.#compactor.poke();
+      if (this.#freeing?.isLate) this.#flushSoon();
+    };
     this.#flushDrops();
     this.#compactor.poke();
   }
@@ -180,6 +185,17 @@ export class LogStructuredEngine implements Engine {
   }
 
   drop(...ranges: readonly SlotRange[]): Written {
+    return this.#drop(ranges, 0);
+  }
+
+  giveUp(...ranges: readonly SlotRange[]): Written {
+    // Nodes give slots up at the same time. If they also flushed together, every quorum would wait.
+    const spread = crc32(Buffer.from(this.identity.nodeId)) / 2 ** 32;
+    const waitMs = this.#recovered.space.isLow ? 0 : this.#limits.givenUpWaitMs * (1 + spread);
+    return this.#drop(ranges, waitMs);
+  }
+
+  #drop(ranges: readonly SlotRange[], waitMs: number): Written {
     assert(ranges.length > 0, 'something is dropped');
     if (this.#identity.isProvisional) throw this.#refusals.diskFull;
     const dropped = ranges.map((range) => {
@@ -190,7 +206,7 @@ export class LogStructuredEngine implements Engine {
       return written;
     });
     this.#renewView();
-    this.#flushDrops();
+    this.#flushDrops(waitMs);
     return dropped.at(-1) as Written;
   }
 
@@ -328,11 +344,13 @@ export class LogStructuredEngine implements Engine {
 
   /**
    * Drops and deletes free space only once they are flushed and compacted, and alone they would
-   * take long to fill a memtable.
+   * take long to fill a memtable. `waitMs` puts the flush off, until one is asked for without it.
    */
-  #flushSoon(): void {
-    const { clock } = this.#host;
-    this.#freeing ??= clock.after(FREEING_FLUSH_MS, () => {
+  #flushSoon(waitMs = 0): void {
+    const isLate = waitMs > 0;
+    if (this.#freeing !== undefined && (isLate || !this.#freeing.isLate)) return;
+    this.#freeing?.timer.cancel();
+    const timer = this.#host.clock.after(FREEING_FLUSH_MS + waitMs, () => {
       this.#freeing = undefined;
       if (this.#closing !== undefined) return;
       // What came after the memtable that is being flushed needs a flush of its own.
@@ -340,6 +358,7 @@ export class LogStructuredEngine implements Engine {
       else if (this.#tables.drops.areSettled) this.#flushAll();
       else this.#seal();
     });
+    this.#freeing = { timer, isLate };
   }
 
   /**
@@ -373,8 +392,8 @@ export class LogStructuredEngine implements Engine {
   }
 
   /** A drop is settled when the writes before it are flushed. One flush settles many drops. */
-  #flushDrops(): void {
-    if (!this.#tables.drops.areSettled) this.#flushSoon();
+  #flushDrops(waitMs = 0): void {
+    if (!this.#tables.drops.areSettled) this.#flushSoon(waitMs);
   }
 
   /**
@@ -414,7 +433,7 @@ export class LogStructuredEngine implements Engine {
 
   async #close(): Promise<void> {
     try {
-      this.#freeing?.cancel();
+      this.#freeing?.timer.cancel();
       const logClosed = this.#log.close();
       this.#recovered.space.stop();
       const stopped = [this.#flusher.stop(), this.#compactor.stop(), this.#scrubber.stop()];

@@ -41,6 +41,7 @@ const DEFAULTS = {
   memoryBytes: 384 * MIB,
   sealedMax: 3,
   scrubPeriodMs: 7 * 86_400_000,
+  givenUpWaitMs: 30_000,
   tableBytesTarget: PLAN_DEFAULTS.tableBytesTarget,
   largeValueBytes: 16 * 1024,
 };
@@ -80,6 +81,8 @@ export interface EngineOptions {
   readonly reserve?: DiskReserve;
   /** Time in which scrubbing reads and checks all files once, in milliseconds; 7 days. */
   readonly scrubPeriodMs?: number;
+  /** The flush that frees given-up slots waits for more of them, once to twice so long; 30 s. */
+  readonly givenUpWaitMs?: number;
 }
 
 /**

@@ -16,7 +16,7 @@ import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
 import { quotaRanges } from '../ring/quota.ts';
 import { rebalance } from '../ring/rebalance.ts';
 import type { Replication } from '../ring/replica-rule.ts';
-import { ownersIn, type Ring, slotsOwned } from '../ring/ring.ts';
+import { checkMembers, ownersIn, type Ring, slotsOwned } from '../ring/ring.ts';
 import {
   type Addresses,
   type AgreedTopology,
@@ -175,6 +175,17 @@ export function planned(topology: AgreedTopology, copies: Replication): AgreedTo
     if (moved < leastMoved) [owners, leastMoved] = [drafted, moved];
   }
   return next(topology, { placement: { ...placement, moving: { owners, stages } } });
+}
+
+/** One run of slots for each member that stays. Throws PLACEMENT_IMPOSSIBLE as planned(). */
+export function anyOwnersAmong(members: readonly ClusterMember[]): Uint16Array {
+  const staying = members.filter(isStaying);
+  checkMembers(staying.map(weighed));
+  const owners = new Uint16Array(SLOT_COUNT);
+  for (const [at, member] of staying.entries()) {
+    owners.fill(members.indexOf(member), Math.floor((at * SLOT_COUNT) / staying.length));
+  }
+  return owners;
 }
 
 /** As the ring should take it: a member with hot slots counts for less. */
