@@ -13,7 +13,7 @@ import { loadNow, machineLine } from './machine.ts';
 
 const PAGE = fileURLToPath(new URL('../docs/benchmarks.md', import.meta.url));
 const END = '<!-- end -->';
-const BUSY = 'The machine was busy with other work: times are several times what they are alone.';
+const BUSY = 'The machine was not at rest in the minute before, so times may be too high.';
 
 export interface Section {
   /** Identifies the section: a later run of the same measurement replaces it. */
