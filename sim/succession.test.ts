@@ -8,7 +8,7 @@ import type { Node } from '../src/node/node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../src/replication/protocol/keyspace.ts';
 import { slotOf } from '../src/ring/slot.ts';
 import { cancelled, changed } from '../src/topology/steps.ts';
-import { type AgreedTopology, FILLING, SWITCHING } from '../src/topology/topology.ts';
+import { type AgreedTopology, ARRIVED, FILLING, SWITCHING } from '../src/topology/topology.ts';
 import { LATEST, SimCluster } from './cluster.ts';
 import { SimWorld } from './sim-host.ts';
 
@@ -171,6 +171,32 @@ test('who learns late that slots have moved is refused nothing', async () => {
   }
   await world.settle(Promise.all(open), 20_000);
   assert.deepEqual([...outcomes], ['ok, ok, found']);
+});
+
+test('who hears late that the leader of a moving slot is back is refused nothing', async () => {
+  for (const stage of [SWITCHING, ARRIVED]) {
+    const { world, cluster, first } = await started(3, 5);
+    const node = cluster.node(first) as Node;
+    const [killed, leaving] = cluster.names.filter((name) => name !== first) as [string, string];
+    const leave = (known: AgreedTopology) => {
+      return changed(known, cluster.idOf(leaving), { membership: 'leaving' });
+    };
+    await world.settle(cluster.change(leave));
+    await world.runUntil(() => KEYS.some((key) => stageAt(node, key) === stage), 60_000);
+    // All nodes take that topology, so that they differ only on who is alive.
+    await world.runFor(3 * LATE_MS);
+    cluster.crash(killed);
+    delay(world, cluster, (...ends) => ends.includes(first) && ends.includes(killed));
+    await world.runFor(LATE_MS);
+    const back = cluster.start(killed);
+    const claims: Promise<string>[] = [];
+    for (const key of KEYS) {
+      claims.push(claim(node, key));
+      await world.runFor(2);
+    }
+    assert.deepEqual([...new Set(await world.settle(Promise.all(claims), 20_000))], ['ok']);
+    await world.settle(back);
+  }
 });
 
 /** Three nodes, and a fourth that has joined and is about to get slots. */

@@ -224,7 +224,9 @@ export class Coordinator {
     }
     if (!this.#mayCoordinate(located) || this.#belongsToLeader(request, located)) {
       const forwarded = this.#forward(request, located, need);
-      return orAgain(this.#context, forwarded, (untilMs) => this.write(request, untilMs), endMs);
+      const led = needsRead(request) ? placeOf(located) : undefined;
+      const again = (untilMs: number) => this.write(request, untilMs);
+      return orAgain(this.#context, forwarded, again, endMs, led);
     }
     try {
       const outcome = this.#writeHere(request, located, need);

@@ -3,8 +3,8 @@
 // after the other. The next one therefore waits until the former one has taken the topology: from
 // then on the former one begins no such write, and has none under way.
 //
-// Meanwhile a node may forward a request to nodes by whose topology another one coordinates it. If
-// nobody takes it, it is sent again.
+// Meanwhile a node may forward a request to nodes for which another one coordinates it: they follow
+// another topology, or take other nodes for alive. If nobody takes it, it is sent again.
 
 import type { Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
@@ -51,20 +51,27 @@ export class Succession {
 
 /**
  * The outcome of a request that was forwarded, or that of `again` if nobody took it because the
- * topology is changing. `again` gets the time at which it must be over.
+ * topology is changing. `again` gets the time at which it must be over. `led` is the slot of a
+ * request that only its leader takes: while that is contested, no other primary stands in.
  */
 export async function orAgain<Outcome extends GetOutcome | WriteOutcome>(
   { clock, requestMs, view }: ReplicationContext,
   forwarded: Promise<Outcome>,
   again: (endMs: number) => MaybePromise<Outcome>,
   endMs = clock.monotonicMs() + requestMs,
+  led?: { readonly keyspace: Keyspace; readonly slot: Slot },
 ): Promise<Outcome> {
   const { epoch } = view;
   const outcome = await forwarded;
   const isNothing = outcome.kind === 'no-answer' || outcome.kind === 'not-applied';
   if (!isNothing || clock.monotonicMs() >= endMs) return outcome;
   if (view.epoch === epoch) {
-    if (!view.isChanging || outcome.got > 0) return outcome;
+    const isUnclaimed =
+      led !== undefined &&
+      !('why' in outcome) &&
+      isContested(view, led.keyspace, led.slot) &&
+      view.leader(led.keyspace, led.slot) !== undefined;
+    if (!(view.isChanging || isUnclaimed) || outcome.got > 0) return outcome;
     await new Promise<void>((resolve) => void clock.after(AGAIN_MS, resolve));
   }
   return again(endMs);
