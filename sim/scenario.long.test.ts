@@ -81,6 +81,8 @@ for (const [seed, what] of USUAL_REGRESSIONS) {
 const MOVE_REGRESSIONS: typeof REGRESSIONS = [
   [930_362, 'a cancelled replacement was asked for again, and a member left'],
   [931_026, 'the simulator gave up a rotten disk before a node with hints was back'],
+  [1_002_500, 'the oracle expected a node without slots to take every step'],
+  [1_002_619, 'a hint stayed for ever, because its recipients had concurrent contexts'],
 ];
 
 for (const [seed, what] of MOVE_REGRESSIONS) {

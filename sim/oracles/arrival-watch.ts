@@ -2,8 +2,9 @@
 // was acknowledged before. Nobody but a quorum of them is asked from then on, so enough of them
 // must know each write, on their disks, for every quorum to meet it.
 //
-// O17, two steps apart: a slot takes its next step only after all nodes have taken the one before.
-// Requests of two neighbouring steps meet each other, those of others need not.
+// O17, two steps apart: a slot takes its next step only after all nodes with slots have taken the
+// one before. Requests of two neighbouring steps meet each other, those of others need not. A node
+// without slots coordinates none.
 //
 // Both are checked for the slots of all written keys, at the moment in which the first node takes
 // the topology.
@@ -56,8 +57,10 @@ export class ArrivalWatch {
     const { cluster, history } = this.#parts;
     const names = new Set(history.writes.map(nameOf));
     const latest = cluster.topology.epoch;
-    for (const epoch of new Set(cluster.running().map(({ topology }) => topology.epoch))) {
+    for (const node of cluster.names) {
+      const epoch = cluster.node(node)?.topology.epoch ?? latest;
       const passed = cluster.chronicle.between(epoch, latest);
+      if (!passed.some((each) => hasSlots(each, node))) continue;
       for (const name of names) {
         const steps = passed.map((each) => stepIn(each, name));
         const taken = steps.filter((step, place) => place > 0 && step !== steps[place - 1]);
@@ -91,6 +94,10 @@ export class ArrivalWatch {
       );
     }
   }
+}
+
+function hasSlots({ members, slotHolders }: PlacedTopology, node: string): boolean {
+  return slotHolders.some((member) => members[member]?.name === node);
 }
 
 /** Who is asked for the key, and who must get its writes. */

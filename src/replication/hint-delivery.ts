@@ -8,7 +8,7 @@
 import { ByteReader } from '../base/bytes.ts';
 import { messageOf } from '../base/errors.ts';
 import { readVersion } from '../causality/object-format.ts';
-import { descends, EMPTY_VECTOR, type VersionVector } from '../causality/version-vector.ts';
+import { EMPTY_VECTOR, type VersionVector } from '../causality/version-vector.ts';
 import type { Timer } from '../host/host.ts';
 import { PacedWindow } from './anti-entropy/paced-window.ts';
 import type { ReplicationContext } from './context.ts';
@@ -124,10 +124,10 @@ export class HintDelivery {
       const keyspace = view.keyspace(at.keyspace, at.slot);
       const object = await replica.read(keyspace, at);
       if (object === undefined) {
-        await replica.delivered(hint, [], undefined);
+        await replica.delivered(hint, [EMPTY_VECTOR], undefined);
         return;
       }
-      let context: VersionVector | undefined;
+      const contexts: VersionVector[] = [];
       for (const member of members) {
         const fromMs = clock.monotonicMs();
         const answer = await this.#send(hint, member, object);
@@ -138,10 +138,11 @@ export class HintDelivery {
           else this.#unwell.add(member);
           return;
         }
-        context = context === undefined ? answer.context : common(context, answer.context);
+        contexts.push(answer.context);
       }
-      context ??= readVersion(new ByteReader(object)).context; // this node alone holds the slot
-      await replica.delivered(hint, context, this.#others(keyspace, hint));
+      // This node alone holds the slot.
+      if (members.length === 0) contexts.push(readVersion(new ByteReader(object)).context);
+      await replica.delivered(hint, contexts, this.#others(keyspace, hint));
     } catch (error) {
       for (const member of members) this.#unwell.add(member);
       log.warn('hint not delivered', { slot: at.slot, why: messageOf(error) });
@@ -167,10 +168,4 @@ export class HintDelivery {
 
 function isTooLarge(answer: Answer): boolean {
   return answer.kind === 'refused' && answer.code === 'VALUE_TOO_LARGE';
-}
-
-/** The one that the other covers; empty if each knows a write that the other does not. */
-function common(one: VersionVector, other: VersionVector): VersionVector {
-  if (descends(one, other)) return other;
-  return descends(other, one) ? one : EMPTY_VECTOR;
 }

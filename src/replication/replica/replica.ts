@@ -342,21 +342,22 @@ export class Replica {
   }
 
   /**
-   * Removes `hint` after its target has confirmed a copy with `context`, unless the local copy
-   * knows more by now. Returns whether it was removed. `others` are the other nodes for which this
-   * one may have hints of the key. If it has none, the copy is removed as well. If `others` is
-   * undefined, this node is a primary of the key and keeps its copy.
+   * Removes `hint` after its recipients have confirmed copies with `contexts`, unless the local one
+   * knows more than any of them. Returns whether it was removed. `others` are the other nodes for
+   * which this one may have hints of the key. If it has none, the copy is removed as well. If
+   * `others` is undefined, this node is a primary of the key and keeps its copy.
    */
   delivered(
     hint: Hint,
-    context: VersionVector,
+    contexts: readonly VersionVector[],
     others: readonly number[] | undefined,
   ): MaybePromise<boolean> {
     const { at } = hint;
     return this.#turns.take(at, async () => {
       const stored = await this.#engine.get(at);
       const object = stored && decodeObject(stored.value);
-      if (!descends(context, object?.context ?? EMPTY_VECTOR)) return false;
+      const own = object?.context ?? EMPTY_VECTOR;
+      if (!contexts.every((context) => descends(context, own))) return false;
       const isKept = others === undefined || (await this.#hasHints(others, at));
       if (!isKept && object !== undefined) await this.#actor.outlive(object.context);
       this.#writer.removeHint(hint, isKept ? undefined : object, this.#time);
