@@ -4,6 +4,7 @@
 
 import { ByteReader, ByteWriter } from '../src/base/bytes.ts';
 import { type Address, SLOT_COUNT, type Slot } from '../src/base/ids.ts';
+import { SlotSet } from '../src/base/slot-set.ts';
 import { EMPTY_VECTOR } from '../src/causality/version-vector.ts';
 import type { DiskFile, Endpoint, Host, Receiver, Sender } from '../src/host/host.ts';
 import {
@@ -135,6 +136,11 @@ export const CANARIES: readonly Canary[] = [
       saboteur: onlyOn('n2', (host) => tampering(host, { hear: withOtherTopology })),
       faultProfile: onlyFaults('hasMoves'),
     },
+  },
+  {
+    name: 'a node that takes no topology, and says that it has',
+    caughtAs: /^two steps apart:/,
+    options: { saboteur: onlyOn('n3', feigningTopologies), faultProfile: onlyFaults('hasMoves') },
   },
   {
     name: 'a coordinator that denies what it did',
@@ -348,6 +354,29 @@ function withOtherTopology(message: Message): Message {
   if (message.kind !== 'request' || message.request.kind !== 'exchange-topology') return message;
   const { request } = message;
   return { ...message, request: { ...request, topology: changed(request.topology) } };
+}
+
+/** Takes no topology from others. They hear that it has theirs, and all slots that were due. */
+function feigningTopologies(host: Host): Host {
+  let epoch = 1;
+  const hear = (message: Message): Message => {
+    if (message.kind === 'reply' && message.reply.kind === 'topology') {
+      return { ...message, reply: { ...message.reply, topology: undefined } };
+    }
+    if (message.kind !== 'request' || message.request.kind !== 'exchange-topology') return message;
+    epoch = Math.max(epoch, message.request.epoch);
+    return { ...message, request: { ...message.request, topology: undefined } };
+  };
+  const say = (message: Message): Message => {
+    if (message.kind === 'gossip' && message.gossip.kind !== 'digest') {
+      const heartbeats = message.gossip.heartbeats.map((each) => ({ ...each, epoch }));
+      return { ...message, gossip: { ...message.gossip, heartbeats } };
+    }
+    if (message.kind !== 'reply' || message.reply.kind !== 'topology') return message;
+    const handedOver = SlotSet.ALL.toBits();
+    return { ...message, reply: { ...message.reply, taken: epoch, handedOver } };
+  };
+  return tampering(host, { hear, say });
 }
 
 function withoutDifferences(message: Message): Message {

@@ -52,7 +52,8 @@ export const TINY_STORAGE: EngineOptions = {
   verifies: 'all',
   reserve: { kind: 'bytes', bytes: 100 },
   scrubPeriodMs: 2_000,
-  givenUpWaitMs: 0,
+  // Long enough for crashes and returning slots to come before the flush.
+  givenUpWaitMs: 1_500,
 };
 
 /** Marks names of machines that only read the copy of a disk and run no node. */

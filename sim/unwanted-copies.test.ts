@@ -8,14 +8,14 @@ import type { Node } from '../src/node/node.ts';
 import { BatchItems } from '../src/replication/protocol/batch-items.ts';
 import { slotOf } from '../src/ring/slot.ts';
 import { KeySpan } from '../src/storage/engine.ts';
-import { LATEST, SimCluster } from './cluster.ts';
+import { type ClusterOptions, LATEST, SimCluster } from './cluster.ts';
 import { PlayedNode } from './played-node.ts';
 import { SimWorld } from './sim-host.ts';
 
 const put = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
 
-async function startedCluster(world: SimWorld) {
-  const cluster = new SimCluster(world, 3, { storage: {} });
+async function startedCluster(world: SimWorld, size = 3, options: ClusterOptions = {}) {
+  const cluster = new SimCluster(world, size, { storage: {}, ...options });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
   await world.runUntil(() => cluster.isRebuilt());
@@ -61,6 +61,28 @@ test('a late copy of a slot that has moved away is refused, whoever has passed i
   );
   for (const { slot } of [one, other, third])
     equal(cluster.node('n1')?.countKeysInSlot(LATEST, slot), 0);
+  await world.settle(cluster.closeAll());
+});
+
+test('a hint for no member goes to all holders, also if each has a write of its own', async () => {
+  const world = new SimWorld(1);
+  const cluster = await startedCluster(world, 4, { antiEntropyMs: 3_600_000 });
+  cluster.crash('n4');
+  const n4 = new PlayedNode(world, cluster, 'n4');
+  const names = Array.from({ length: 100 }, (_, i) => `k${i}`);
+  const name = names.find((each) => !cluster.holders(`${LATEST}/${each}`).includes('n4'));
+  ok(name !== undefined);
+  const requests = {
+    n1: { ...copyOf(name, 1, false), kind: 'store-hint', target: 4 },
+    n2: copyOf(name, 2, false),
+    n3: copyOf(name, 3, false),
+  } as const;
+  for (const [to, request] of Object.entries(requests).reverse()) {
+    await world.settle(n4.send(to, { kind: 'request', questionId: 1, request }));
+  }
+  const hints = () => cluster.node('n1')?.metrics().hintsPending.size;
+  await world.runUntil(() => hints() === 1, 1_000);
+  await world.runUntil(() => hints() === 0, 5_000);
   await world.settle(cluster.closeAll());
 });
 
