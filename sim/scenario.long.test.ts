@@ -83,6 +83,8 @@ const MOVE_REGRESSIONS: typeof REGRESSIONS = [
   [931_026, 'the simulator gave up a rotten disk before a node with hints was back'],
   [1_002_500, 'the oracle expected a node without slots to take every step'],
   [1_002_619, 'a hint stayed for ever, because its recipients had concurrent contexts'],
+  [1_010_878, 'a slot counted as rebuilt although its record was refused'],
+  [1_010_941, 'a watermark that was unreadable when its slot was dropped came back'],
 ];
 
 for (const [seed, what] of MOVE_REGRESSIONS) {

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../base/ids.ts';
+import { actorOf } from '../causality/dot.ts';
 import type { Engine, Entry } from '../storage/engine.ts';
 import { openEngine } from '../storage/open-engine.ts';
 import { OWNER, put, TestServer } from '../storage/test-engine.ts';
@@ -72,4 +73,34 @@ test('a start finds out which promises it cannot read, before the damage is list
   equal(engine.damagedSlots(PURGE_KEYSPACE).size, 0);
   equal(terms.promised(AT), 0);
   deepEqual([...unreadable], [AT.slot]);
+});
+
+test('a dropped slot loses its watermark, also one that only a later start can read', async () => {
+  const server = new TestServer();
+  const start = async () => {
+    const engine = await server.restart(SMALL);
+    const context = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+    return { engine, ...(await server.settle(loadPurgeState(context))) };
+  };
+  const first = await start();
+  await server.settle(first.watermarks.raise(AT, [{ actor: actorOf(1, 1), counter: 7 }], 0));
+  for (let n = 0; n < 10; n++) {
+    await server.settle(first.engine.write([put(`k${n}`, 'v'.repeat(80))]).durable);
+  }
+  await server.world.runFor(5_000);
+  server.machine.crash();
+  const { directory } = server.machine;
+  const tables = directory.names().filter((name) => name.endsWith('.kvtable'));
+  const flip = () => {
+    for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
+  };
+  flip();
+  const { engine, unreadable, watermarks } = await start();
+  ok(unreadable.has(AT.slot));
+  watermarks.lower(AT);
+  await server.settle(Promise.resolve(engine.whenDurable(engine.lastSequence())));
+  server.machine.crash();
+  flip();
+  const last = await start();
+  deepEqual([last.unreadable.size, last.watermarks.watermarkOf(AT)], [0, []]);
 });

@@ -61,10 +61,13 @@ export class PurgeWatermarks {
   readonly #keyspaceWatermarks: (VersionVector | undefined)[] = [];
   /** Those of keyspaces that are durable. */
   readonly #inEffect: (VersionVector | undefined)[] = [];
+  readonly #unreadable: ReadonlySet<Slot>;
 
-  constructor(engine: Engine, dotCreatorsOf: DotCreatorsOf) {
+  /** `unreadable`: the slots whose records could not be loaded. */
+  constructor(engine: Engine, dotCreatorsOf: DotCreatorsOf, unreadable: ReadonlySet<Slot>) {
     this.#engine = engine;
     this.#dotCreatorsOf = dotCreatorsOf;
+    this.#unreadable = unreadable;
   }
 
   /** The object that an absent key of the slot stands for. */
@@ -148,11 +151,17 @@ export class PurgeWatermarks {
     if (watermark !== undefined) this.#coverKeyspace(keyspace, watermark, gained);
   }
 
-  /** Lowers the watermark of a slot whose data was dropped to what flushes have set. */
+  /**
+   * Lowers the watermark of a slot whose data was dropped to what flushes have set. Also one that
+   * could not be loaded: if a later start can read it, it would declare all dropped keys obsolete.
+   */
   lower(at: SlotAt): void {
     const { keyspace, slot } = at;
-    if (this.#slotWatermarks[keyspace]?.get(slot) === undefined) return;
-    this.#engine.write([watermarkRemoval(at)], 0, 'upkeep');
+    const isKnown = this.ownOf(at) !== undefined;
+    if (!isKnown && !this.#unreadable.has(slot)) return;
+    // A count that is too low would hide the other records of the slot (readable-entries.ts).
+    this.#engine.write([{ ...watermarkRemoval(at), growth: isKnown ? -1 : 0 }], 0, 'upkeep');
+    if (!isKnown) return;
     this.#slotsOf(keyspace).delete(slot);
     put(this.#objects, at, undefined);
     const whole = this.#keyspaceWatermarks[keyspace];

@@ -187,17 +187,18 @@ test('with other holders, what is new here is rebuilt, and the rest goes on', as
   await fc.assert(check, { numRuns: 30 });
 });
 
-test('a record that could not be written is written with the next change', async () => {
+test('slots whose record could not be written are compared again', async () => {
   const disk = new Disk();
   const book = await disk.book();
   const level = { except: new Set<Slot>(), fromMs: disk.nowMs };
   book.noteInSync(DEFAULT_KEYSPACE, 1, level);
   disk.isBusy = true;
   throws(() => book.noteInSync(DEFAULT_KEYSPACE, 2, level), /not now/);
-  equal(book.slotsWaiting, 0);
+  equal(book.slotsWaiting, 8_142);
   equal((await disk.book()).slotsWaiting, 8_142);
   disk.isBusy = false;
-  equal(book.noteInSync(DEFAULT_KEYSPACE, 2, level), 0, 'nothing new');
+  equal(book.noteInSync(DEFAULT_KEYSPACE, 2, level), 8_142);
+  equal(book.slotsWaiting, 0);
   equal((await disk.book()).slotsWaiting, 0);
 });
 

@@ -131,7 +131,7 @@ export class RebuildState {
   /**
    * Records that the slots shared with `member` were in sync. The record becomes durable together
    * with the data that the slots were filled with. Returns the number of slots for which this was
-   * the first time. Throws as Engine.write; the record is then written with the next change.
+   * the first time. Throws as Engine.write; they must then be compared again.
    */
   noteInSync(keyspace: Keyspace, member: MemberIndex, comparison: SyncedSlots): number {
     const progress = this.#progress[keyspace.number];
@@ -143,7 +143,13 @@ export class RebuildState {
     const before = progress.slots;
     progress.slots = unionOf(progress.byMember);
     if (progress.slots.size < before.size) progress.isSaved = false;
-    this.#save(keyspace.number, progress);
+    try {
+      this.#save(keyspace.number, progress);
+    } catch (error) {
+      progress.byMember.set(member, missing);
+      progress.slots = before;
+      throw error;
+    }
     return synced.size;
   }
 

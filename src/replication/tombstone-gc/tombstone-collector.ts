@@ -228,10 +228,10 @@ const NOBODY: readonly number[] = [];
 /** Call this once, before anything is read or written. Rejects as Engine.scan. */
 export async function loadPurgeState(context: BaseContext): Promise<PurgeState> {
   const { engine } = context;
-  const watermarks = new PurgeWatermarks(engine, dotCreatorsOf(context));
+  const unreadable = new Set<Slot>();
+  const watermarks = new PurgeWatermarks(engine, dotCreatorsOf(context), unreadable);
   const dead = new DeadSlots(context);
   const terms = new TermBook(engine);
-  const unreadable = new Set<Slot>();
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);
     if (record === undefined) terms.load(entry);
