@@ -138,11 +138,6 @@ export const CANARIES: readonly Canary[] = [
     },
   },
   {
-    name: 'a node that takes no topology, and says that it has',
-    caughtAs: /^two steps apart:/,
-    options: { saboteur: onlyOn('n3', feigningTopologies), faultProfile: onlyFaults('hasMoves') },
-  },
-  {
     name: 'a coordinator that denies what it did',
     caughtAs: /^phantom:/,
     options: { saboteur: (host) => tampering(host, { say: asNotApplied }) },
@@ -356,8 +351,11 @@ function withOtherTopology(message: Message): Message {
   return { ...message, request: { ...request, topology: changed(request.topology) } };
 }
 
-/** Takes no topology from others. They hear that it has theirs, and all slots that were due. */
-function feigningTopologies(host: Host): Host {
+/**
+ * A node that takes no topology from others. They hear that it has theirs, and all slots that were
+ * due: for move-rules.long.test.ts.
+ */
+export function feigningTopologies(host: Host): Host {
   let epoch = 1;
   const hear = (message: Message): Message => {
     if (message.kind === 'reply' && message.reply.kind === 'topology') {

@@ -1,7 +1,7 @@
 // Rules of slots that move, each with the situation that shows why it is there. Random runs seldom
 // meet these: without the rule, a seed would need one more fault at the right moment.
 
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address, NodeId } from '../src/base/ids.ts';
 import type { Node } from '../src/node/node.ts';
@@ -9,9 +9,13 @@ import type { WriteOutcome } from '../src/node/store.ts';
 import { HandOver } from '../src/replication/anti-entropy/hand-over.ts';
 import { DEFAULT_KEYSPACE } from '../src/replication/protocol/keyspace.ts';
 import { FILLING } from '../src/topology/topology.ts';
+import { feigningTopologies } from './canaries.ts';
 import { writersIn } from './chronicle.ts';
-import { LATEST, SimCluster } from './cluster.ts';
+import { type ClusterOptions, LATEST, type Saboteur, SimCluster } from './cluster.ts';
 import { knows } from './disk-image.ts';
+import { History } from './history.ts';
+import { ArrivalWatch } from './oracles/arrival-watch.ts';
+import { DiskInspector } from './oracles/disk-inspector.ts';
 import { SimWorld } from './sim-host.ts';
 
 const MOVED_MS = 120_000;
@@ -21,8 +25,8 @@ class Story {
   readonly world = new SimWorld(1);
   readonly cluster: SimCluster;
 
-  constructor(size: number, keyspaces = [DEFAULT_KEYSPACE]) {
-    this.cluster = new SimCluster(this.world, size, { keyspaces });
+  constructor(size: number, keyspaces = [DEFAULT_KEYSPACE], options: ClusterOptions = {}) {
+    this.cluster = new SimCluster(this.world, size, { keyspaces, ...options });
   }
 
   async begin(): Promise<this> {
@@ -178,4 +182,24 @@ test('a slot is not read from its next primaries before they have what it had', 
     const read = story.node('n4').get({ keyspace: LATEST, key: Buffer.from(key) });
     equal((await world.settle(Promise.resolve(read))).kind, 'found');
   }
+});
+
+test('canary: a node that takes no topology, and says that it has', async () => {
+  const findingsWith = async (saboteur: Saboteur) => {
+    const { cluster, world } = await new Story(7, [DEFAULT_KEYSPACE], { saboteur }).begin();
+    const history = new History();
+    const begun = { keyspace: LATEST, value: undefined, seen: undefined, startMs: 0 };
+    for (const key of KEYS) history.begin({ ...begun, key });
+    const inspector = new DiskInspector(cluster, history);
+    const watch = new ArrivalWatch({ cluster, history, inspector, areDisksIntact: () => true });
+    ok(await world.settle(cluster.join('n8')));
+    for (let ms = 0; ms < 20_000; ms += 50) {
+      await world.runFor(50);
+      watch.look();
+    }
+    return history.violations.join();
+  };
+  const feigning: Saboteur = (host, name) => (name === 'n7' ? feigningTopologies(host) : host);
+  match(await findingsWith(feigning), /^two steps apart:/);
+  equal(await findingsWith((host) => host), '');
 });
