@@ -90,6 +90,11 @@ export class OutgoingConnection {
     this.#flush();
   }
 
+  /** The peer has called, so it runs: the next send dials at once. */
+  endBackOff(): void {
+    this.#mayDialAtMs = 0;
+  }
+
   /**
    * Closes a connection that has been open for `forMs` milliseconds, and returns whether there was
    * one. See Endpoint.reconnect().

@@ -212,6 +212,28 @@ test('a peer that hangs up at once is not dialed without pause', () =>
     service.close();
   }));
 
+test('a peer that calls after an outage is answered at once', () =>
+  withClock(async (clock) => {
+    const network = tcpNetwork({ log: silentLog });
+    const [heard, heardByPeer] = [new Listener(), new Listener()];
+    const node = await network.open(LOOPBACK, heard);
+    const gone = await network.open(LOOPBACK, heardByPeer);
+    await gone.close();
+    // Until the back-off is at its longest.
+    for (const backOffMs of [0, 50, 100, 200, 400, 800]) {
+      await new Promise<void>((resolve) => clock.after(backOffMs + 5, resolve));
+      const losses = heard.lost.length;
+      node.send(gone.address, Buffer.from('anybody there?'));
+      await eventually(clock, () => heard.lost.length > losses);
+    }
+    const peer = await network.open(gone.address, heardByPeer);
+    peer.send(node.address, Buffer.from('back again'));
+    await eventually(clock, () => heard.frames.length === 1);
+    node.send(peer.address, Buffer.from('welcome'));
+    await eventually(clock, () => heardByPeer.frames.length === 1);
+    await Promise.all([node.close(), peer.close()]);
+  }));
+
 interface Beside {
   readonly address: Address;
   readonly endpoint: Endpoint;

@@ -194,6 +194,8 @@ class TcpEndpoint implements Endpoint {
       socket.setTimeout(0);
       incoming.sender = { address: caller, machine: machineOf(socket) };
       reader.bytesMax = FRAME_BYTES_MAX;
+      for (const connections of Object.values(this.#outgoing))
+        connections.get(caller)?.endBackOff();
     }, PREAMBLE_BYTES_MAX);
     this.#incoming.set(socket, incoming);
     this.#addStranger(socket);
