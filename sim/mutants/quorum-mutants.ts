@@ -21,8 +21,8 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica that does not answer counts as a copy',
     file: 'src/replication/write/replicated-write.ts',
-    text: '      this.#askFallbackFor(member);\n      return;',
-    becomes: '      this.#count(member, true);\n      return;',
+    text: 'this.#askFallbackFor(member);',
+    becomes: 'this.#count(member, true);',
   },
   {
     name: 'a put is not repeated if an older write has a later time',

@@ -69,6 +69,8 @@ export class FailureDetector {
   #awakeMs: number;
   /** When its latest pause ended. */
   #wokeMs: number;
+  /** When it began to call the others. */
+  #firstTickMs: number | undefined;
 
   constructor(count: number, preset: GossipPreset, nowMs: number) {
     this.#preset = preset;
@@ -103,6 +105,17 @@ export class FailureDetector {
   isAlive(member: number): boolean {
     const { state } = this.#of(member);
     return state === 'alive' || state === 'suspect';
+  }
+
+  /**
+   * Whether this node has started so recently that the silence of the member means nothing yet: its
+   * first answer may be on the way.
+   */
+  isUnknown(member: number, nowMs: number): boolean {
+    const { state, isBroken } = this.#of(member);
+    if (state !== 'unheard' || isBroken) return false;
+    const { answerMs, pauseMs } = this.#preset;
+    return nowMs - (this.#firstTickMs ?? nowMs) < pauseMs + answerMs;
   }
 
   /** Whether a live member answers late or misses deadlines. */
@@ -196,6 +209,7 @@ export class FailureDetector {
 
   /** Updates the state of all members. To be called whenever Gossip.nextTickMs() have passed. */
   tick(nowMs: number): void {
+    this.#firstTickMs ??= nowMs;
     this.awake(nowMs);
     for (let member = 0; member < this.#records.length; member++) this.#judge(member, nowMs);
   }

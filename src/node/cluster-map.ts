@@ -273,6 +273,11 @@ export class ClusterMap implements ClusterView {
     return member === this.self || (this.gossip.detector.isAlive(member) && !this.isLost(member));
   }
 
+  isUnknown(member: MemberIndex): boolean {
+    const { detector } = this.gossip;
+    return !this.isAlive(member) && detector.isUnknown(member, this.#clock.monotonicMs());
+  }
+
   /** Whether an operator has declared the member dead: nothing that it says counts any more. */
   isLost(member: MemberIndex): boolean {
     return this.#absent.has(member) && this.members[member]?.membership === 'lost';

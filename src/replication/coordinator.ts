@@ -30,10 +30,9 @@ import type { LeaderClocks } from './linearizable/leader-clocks.ts';
 import type { Place } from './linearizable/linear-keys.ts';
 import { LinearRequests } from './linearizable/linear-requests.ts';
 import type { Reigns } from './linearizable/reigns.ts';
+import { availableFor, countAlive, type LocatedKey } from './located-key.ts';
 import { mergedValues, mergeFailed } from './merged-values.ts';
 import {
-  availableFallbacks,
-  type ClusterView,
   coordinators,
   fallbackDataCenter,
   localFirst,
@@ -43,12 +42,10 @@ import type { Keyspace } from './protocol/keyspace.ts';
 import type { KeyAt } from './protocol/messages.ts';
 import {
   amongOnly,
-  counts,
   fromAny,
   intersects,
   limitedTo,
   noProgress,
-  type Progress,
   type QuorumRequirement,
   requirementOf,
   type Share,
@@ -74,16 +71,6 @@ import { isContested, orAgain, Succession } from './succession.ts';
 import { type Coordination, type TransactionPlace, Transactor } from './transaction/transactor.ts';
 import { DeadlineSweep, ReplicatedWrite, type WriteTerms } from './write/replicated-write.ts';
 import { StoreBatches } from './write/store-batches.ts';
-
-/** A key with its keyspace, its primaries and its holders. */
-export interface LocatedKey {
-  readonly keyspace: Keyspace;
-  readonly at: KeyAt;
-  /** They coordinate requests of the key and answer its reads. */
-  readonly primaries: readonly MemberIndex[];
-  /** They must get its writes. While the slot moves, these are more than the primaries. */
-  readonly holders: readonly MemberIndex[];
-}
 
 interface Terms extends Pick<WriteTerms, 'need' | 'deadlineMs' | 'onMissed'> {
   /** Whether all nodes know values with counters. */
@@ -160,7 +147,7 @@ export class Coordinator {
     const { isLinearizable } = located.keyspace;
     if (isLinearizable) return this.#linear.getForwarded(request, placeOf(located));
     const need = this.#needOfRead(request, located);
-    return this.#mayCoordinate(located) ? this.#getHere(request, located, need) : undefined;
+    return this.#takesForwarded(located) ? this.#getHere(request, located, need) : undefined;
   }
 
   #getHere(
@@ -270,7 +257,7 @@ export class Coordinator {
     // The sender may take this node for the leader by a topology that one of the two has not taken.
     const isOpen = isContested(this.#context.view, keyspace, at.slot);
     if (isOpen && this.#belongsToLeader(request, located)) return undefined;
-    return this.#mayCoordinate(located) ? this.#writeHere(request, located, need) : undefined;
+    return this.#takesForwarded(located) ? this.#writeHere(request, located, need) : undefined;
   }
 
   /** See Transactor.run, and LinearRequests.transact. */
@@ -624,6 +611,12 @@ export class Coordinator {
     );
   }
 
+  /** After a start it would pass over live primaries, and go by its own copy, which is old. */
+  #takesForwarded(located: LocatedKey): boolean {
+    const { view } = this.#context;
+    return this.#mayCoordinate(located) && !located.holders.some((each) => view.isUnknown(each));
+  }
+
   /** Whether the outcome depends on the old value and another primary is the leader of the slot. */
   #belongsToLeader(request: WriteRequest, located: LocatedKey): boolean {
     if (!needsRead(request) || !this.#isPrimary(located)) return false;
@@ -753,42 +746,3 @@ const NO_PRIMARY = {
   code: 'NOT_ENOUGH_REPLICAS',
   message: 'no primary of the key can be reached, and those who stand in take plain puts only',
 } as const;
-
-/**
- * How many nodes could take a write of the key at the moment, out of those that `share` counts: the
- * primaries that seem alive, and one fallback for each of the others. If the keyspace places its
- * copies by data center, a fallback replaces only primaries of its own data center.
- */
-export function availableFor(view: ClusterView, located: LocatedKey, share: Share): Progress {
-  return { ...share, got: countAvailable(view, located, share) };
-}
-
-/** Number of primaries that the share counts and that seem alive. */
-export function countAlive(view: ClusterView, primaries: LocatedKey['primaries'], share: Share) {
-  let alive = 0;
-  for (const member of primaries) {
-    if (counts(share, view, member) && view.isAlive(member)) alive += 1;
-  }
-  return alive;
-}
-
-function countAvailable(view: ClusterView, located: LocatedKey, share: Share): number {
-  const { keyspace, at, holders } = located;
-  const { dataCenter } = share;
-  const { copies } = keyspace;
-  const alive = countAlive(view, holders, share);
-  const most = holders.filter((member) => counts(share, view, member)).length;
-  if (alive === most) return alive;
-  if (dataCenter === undefined && copies !== undefined) {
-    const each = Object.keys(copies).map((name) => ({ ...share, dataCenter: name }));
-    return each.reduce((sum, there) => sum + countAvailable(view, located, there), 0);
-  }
-  const own = !holders.includes(view.self) && isInPlace(share, view) ? 1 : 0;
-  const others = [...availableFallbacks(view, keyspace, at.slot, dataCenter)];
-  return Math.min(most, alive + own + others.length);
-}
-
-/** Whether this node is where the share counts answers, so that it could stand in for a holder. */
-function isInPlace({ dataCenter }: Share, view: ClusterView): boolean {
-  return dataCenter === undefined || view.dataCenterOf(view.self) === dataCenter;
-}

@@ -282,6 +282,6 @@ function leased(): Reply {
 }
 
 function notPrimary(): Reply {
-  const why = 'this node is no primary of the key: the two nodes see different topologies';
+  const why = 'this node has just started, or is no primary of the key by its topology';
   return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Send it again.' };
 }

@@ -169,6 +169,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     isAlive: () => true,
     startedTogether: () => false,
     hasClients: () => false,
+    isUnknown: () => false,
     isSlow: () => false,
     isDiskFull: () => false,
     wallMs: () => clock.wallMs(),

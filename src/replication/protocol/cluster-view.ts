@@ -62,6 +62,8 @@ export interface ClusterView {
   /** Members that replace absent primaries, in order of preference, each on a host of its own. */
   fallbacks(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
   isAlive(member: MemberIndex): boolean;
+  /** Whether the member does not seem alive only because this node has just started. */
+  isUnknown(member: MemberIndex): boolean;
   /** Whether no member started before this node did, apart from the time that a start takes. */
   startedTogether(): boolean;
   /** Whether any live member serves requests, by its latest heartbeat. */

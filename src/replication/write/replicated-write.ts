@@ -6,6 +6,9 @@
 // is no fallback, or the keyspace is strict, the coordinator stores the hint itself, which does not
 // count. If no primary can be reached, the coordinator is itself a fallback: it counts in place of
 // one primary and stores hints for all of them.
+//
+// Reads ask primaries. So while those that are left can give W copies, the write waits for them,
+// even if a fallback was quicker.
 
 import { KvorumError } from '../../base/errors.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
@@ -15,7 +18,7 @@ import {
   mergeVectors,
   type VersionVector,
 } from '../../causality/version-vector.ts';
-import type { Clock } from '../../host/host.ts';
+import type { Clock, Timer } from '../../host/host.ts';
 import type { ReplicationContext } from '../context.ts';
 import {
   type Answer,
@@ -55,6 +58,9 @@ export interface WriteTerms {
   readonly onMissed?: (written: WriteOk, missed: VersionVector) => Promise<WriteOutcome>;
 }
 
+/** How long a write that has W copies with those on fallbacks waits for primaries. */
+const PRIMARIES_MS = 250;
+
 export class ReplicatedWrite implements PassedQuestion, PendingWrite {
   readonly request: StoreRequest;
   readonly budgetMs: number;
@@ -68,6 +74,8 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
   readonly #receipt: GrowingReceipt;
   /** Allocated on first use, because few writes need fallbacks. */
   #askedFallbacks: MemberIndex[] | undefined;
+  /** Ends the wait for primaries. */
+  #impatience: Timer | undefined;
   /** Whether all answers so far confirm exactly this object, and its context could be shortened. */
   #isUnanimous: boolean;
   /** Merged contexts of the replicas that know writes which this one does not cover. */
@@ -118,7 +126,9 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
 
   onAnswer(member: MemberIndex, answer: Answer): void {
     if (answer.kind !== 'stored') {
+      this.#quorum.noteAbsent(member);
       this.#askFallbackFor(member);
+      if (this.#impatience !== undefined && this.#resolve !== undefined) this.#maybeDecide();
       return;
     }
     // If the copy knows dots of this node that the node itself does not, this write may reuse one
@@ -224,16 +234,29 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
     const quorum = this.#quorum;
     const state = quorum.state();
     if (state === 'reached') {
-      const { dot, context, previous } = this.#minted;
-      const written = { kind: 'ok', dot, context, previous, receipt: this.#receipt } as const;
-      const { onMissed } = this.#terms;
-      if (this.#missed === EMPTY_VECTOR || onMissed === undefined) this.#decide(written);
-      else this.#decide(onMissed(written, this.#missed));
+      if (quorum.mayDoWithoutFallbacks()) this.#awaitPrimaries();
+      else this.#succeed();
     } else if (state === 'impossible') this.giveUp();
     else if (quorum.waitsOnlyFor(this.#terms.own)) this.#terms.ownDisk.add(this);
   }
 
+  #awaitPrimaries(): void {
+    const { clock } = this.#context;
+    // A second attempt (Coordinator.#putOnTop) must have time as well.
+    const halfMs = Math.max(0, this.deadlineMs - clock.monotonicMs()) / 2;
+    this.#impatience ??= clock.after(Math.min(PRIMARIES_MS, halfMs), () => this.#succeed());
+  }
+
+  #succeed(): void {
+    const { dot, context, previous } = this.#minted;
+    const written = { kind: 'ok', dot, context, previous, receipt: this.#receipt } as const;
+    const { onMissed } = this.#terms;
+    if (this.#missed === EMPTY_VECTOR || onMissed === undefined) this.#decide(written);
+    else this.#decide(onMissed(written, this.#missed));
+  }
+
   #decide(outcome: WriteOutcome | Promise<WriteOutcome>): void {
+    this.#impatience?.cancel();
     this.#resolve?.(outcome);
     this.#resolve = undefined;
   }

@@ -34,6 +34,8 @@ export class WriteQuorum {
   #failed = 0;
   /** Those of #held that have the copy themselves. */
   #acked = 0;
+  /** Those that did not store the write themselves, and never will. */
+  #absent = 0;
   /** By index of the primary. Allocated on first use, because few writes need fallbacks. */
   #fallbacks: (MemberIndex | undefined)[] | undefined;
 
@@ -81,6 +83,22 @@ export class WriteQuorum {
 
   addFailure(member: MemberIndex): void {
     this.#failed |= this.#bitOf(member);
+  }
+
+  /** The primary did not store the write. A fallback may still do so in its place. */
+  noteAbsent(primary: MemberIndex): void {
+    this.#absent |= this.#bitOf(primary);
+  }
+
+  /** Whether a share lacks copies on primaries, and would have them with the answers to come. */
+  mayDoWithoutFallbacks(): boolean {
+    if (this.#fallbacks === undefined) return false;
+    const possible = this.#acked | ~(this.#held | this.#failed | this.#absent);
+    return this.#need.some((share) => {
+      const places = this.#bitsOf(share);
+      const { needed } = share;
+      return bitCount(this.#acked & places) < needed && bitCount(possible & places) >= needed;
+    });
   }
 
   /**
