@@ -8,6 +8,7 @@ import type { Host } from '../src/host/host.ts';
 import type { Node } from '../src/node/node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../src/replication/protocol/keyspace.ts';
 import { SimCluster } from './cluster.ts';
+import { knows } from './disk-image.ts';
 import { LINEAR } from './linear-clients.ts';
 import { PlainPipeline } from './plain-pipeline.ts';
 import { SimWorld } from './sim-host.ts';
@@ -138,22 +139,44 @@ test('whoever asks through the node meanwhile finds what the others have', async
   await world.settle(cluster.closeAll());
 });
 
-test('a node on an old disk does not miss keys whose slots have moved since', async () => {
+/** n1 runs on its disk from before the moves, and knows none of the nodes that hold the key. */
+async function behind() {
   const { cluster, keys, oldDisk, told, world } = await moved(STRICT);
   const { number: keyspace } = STRICT;
   const areJoining = (names: string[]) => names.every((name) => JOINING.includes(name));
   const key = keys.find((each) => areJoining(cluster.holders(`${keyspace}/${each}`))) as string;
   const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
   const request = { keyspace, key: Buffer.from(key), change };
-  equal((await world.settle(Promise.resolve(cluster.node('n4')?.write(request))))?.kind, 'ok');
+  const written = await world.settle(Promise.resolve(cluster.node('n4')?.write(request)));
+  ok(written?.kind === 'ok');
   await world.settle(cluster.stop('n1'));
   world.node('n1').directory.restore(oldDisk);
   told.isUntold = true;
   ok(await world.settle(cluster.start('n1')));
+  return { cluster, dot: written.dot, key, keyspace, world };
+}
+
+test('a node on an old disk does not miss keys whose slots have moved since', async () => {
+  const { cluster, key, keyspace, world } = await behind();
   const pipeline = new PlainPipeline(cluster.node('n1') as Node);
   await world.runUntil(() => pipeline.get(keyspace, key), 20_000);
   await world.settle(pipeline.done(), 5_000);
   const [answer] = pipeline.answers;
   equal(answer?.kind === 'corrected' && answer.outcome.kind, 'no-answer');
   await world.settle(cluster.closeAll());
+});
+
+test('nor does it say that a keyspace is flushed, without the members that have come', async () => {
+  const { cluster, keyspace, world } = await behind();
+  await world.runUntil(() => FIRST.every((name) => cluster.wouldAsk('n1', name)));
+  equal(await world.settle((cluster.node('n1') as Node).flush(keyspace)), false);
+  await world.settle(cluster.closeAll());
+});
+
+test('the flush of another node holds there for their writes as well', async () => {
+  const { cluster, dot, key, keyspace, world } = await behind();
+  await world.runUntil(() => cluster.wouldAsk('n2', 'n1'));
+  equal(await world.settle((cluster.node('n2') as Node).flush(keyspace)), true);
+  await world.settle(cluster.closeAll());
+  ok(knows(await world.settle(cluster.contents('n1')), `${keyspace}/${key}`, dot));
 });

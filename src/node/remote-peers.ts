@@ -469,11 +469,14 @@ export class RemotePeers implements Peers, Receiver {
    *
    * Refuses to be compared with a member that has another topology: each would leave out slots that
    * only the other one takes for shared, and whoever rebuilds them would take them for complete.
+   *
+   * Refuses the flush of a member with an earlier topology, which may leave out later members.
    */
   #refusal(member: MemberIndex, request: Request, epoch: number): Reply | undefined {
     const { map } = this.#parts;
     if (map.isOutdated(member, epoch) && !TO_ALL.has(request.kind)) return refusal(notHeld());
     if (request.kind === 'compare-digests' && epoch !== map.epoch) return OTHER_TOPOLOGY;
+    if (request.kind === 'begin-flush' && epoch < map.epoch) return OTHER_TOPOLOGY;
     if (COORDINATED.has(request.kind) && epoch > map.epoch + 1) return OTHER_TOPOLOGY;
     const isFarBehind = epoch < map.epoch - 1;
     if (isFarBehind && OF_MANY_KEYS.has(request.kind)) return OTHER_TOPOLOGY;

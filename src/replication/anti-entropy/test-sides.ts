@@ -70,7 +70,7 @@ export class Side {
       ...{ dead, rebuild },
       actor: new OwnActor(engine, self + 1, rebuild),
       hints: new HintBook(base),
-      watermarks: new PurgeWatermarks(engine, () => [], new Set()),
+      watermarks: new PurgeWatermarks(engine, () => undefined, new Set()),
       expiring: new ExpiringKeys(base, dead),
     };
     this.engine = engine;

@@ -49,11 +49,11 @@ import type { SlotAt, SlotWatermark } from '../protocol/messages.ts';
  * takes effect only when it is durable, because what it hides must stay hidden.
  *
  * Rounds raise the watermark of a single slot. Flushes raise that of a whole keyspace, which covers
- * all members; for a slot, only the entries of the nodes that create dots for its writes apply.
+ * all members; for a slot, the entries of its bystanders are left out.
  */
 export class PurgeWatermarks {
   readonly #engine: Engine;
-  readonly #dotCreatorsOf: DotCreatorsOf;
+  readonly #bystandersOf: BystandersOf;
   /** By keyspace, then by slot: the object that an absent key stands for. */
   readonly #objects: (StoredObject | undefined)[][] = [];
   /** The watermarks of slots and of keyspaces as written to the engine, durable or not. */
@@ -64,9 +64,9 @@ export class PurgeWatermarks {
   readonly #unreadable: ReadonlySet<Slot>;
 
   /** `unreadable`: the slots whose records could not be loaded. */
-  constructor(engine: Engine, dotCreatorsOf: DotCreatorsOf, unreadable: ReadonlySet<Slot>) {
+  constructor(engine: Engine, bystandersOf: BystandersOf, unreadable: ReadonlySet<Slot>) {
     this.#engine = engine;
-    this.#dotCreatorsOf = dotCreatorsOf;
+    this.#bystandersOf = bystandersOf;
     this.#unreadable = unreadable;
   }
 
@@ -165,7 +165,9 @@ export class PurgeWatermarks {
     this.#slotsOf(keyspace).delete(slot);
     put(this.#objects, at, undefined);
     const whole = this.#keyspaceWatermarks[keyspace];
-    if (whole !== undefined) this.#cover(at, partOf(whole, this.#dotCreatorsOf(at)));
+    const bystanders = this.#bystandersOf(at);
+    if (whole !== undefined && bystanders !== undefined)
+      this.#cover(at, without(whole, bystanders));
   }
 
   /** The records of all watermarks, for writing them anew. */
@@ -189,12 +191,12 @@ export class PurgeWatermarks {
     const parts = new Map<readonly number[], StoredObject>();
     for (const slot of slots) {
       const at = { keyspace, slot };
-      const creators = this.#dotCreatorsOf(at);
-      if (creators.length === 0) continue;
-      let part = parts.get(creators);
+      const bystanders = this.#bystandersOf(at);
+      if (bystanders === undefined) continue;
+      let part = parts.get(bystanders);
       if (part === undefined) {
-        part = { context: partOf(watermark, creators), siblings: [] };
-        parts.set(creators, part);
+        part = { context: without(watermark, bystanders), siblings: [] };
+        parts.set(bystanders, part);
       }
       // Most slots have no watermark of their own, and share one object.
       if (this.objectAt(at) !== EMPTY_OBJECT) this.#cover(at, part.context);
@@ -210,14 +212,14 @@ export class PurgeWatermarks {
 }
 
 /**
- * Node numbers of all nodes that may create dots for writes of a slot: its primaries, and its
- * fallback coordinators. Empty if this node is no primary of the slot. Slots with the same nodes
- * share one list.
+ * Node numbers of the members that cannot have written to a slot: they are neither its primaries
+ * nor its fallback coordinators. A member that this node does not know yet may have. Undefined if
+ * this node does not hold the slot. Slots with the same nodes share one list.
  */
-export type DotCreatorsOf = (at: SlotAt) => readonly number[];
+export type BystandersOf = (at: SlotAt) => readonly number[] | undefined;
 
-function partOf(watermark: VersionVector, creators: readonly number[]): VersionVector {
-  return watermark.filter(({ actor }) => creators.includes(nodeNumberOf(actor)));
+function without(watermark: VersionVector, bystanders: readonly number[]): VersionVector {
+  return watermark.filter(({ actor }) => !bystanders.includes(nodeNumberOf(actor)));
 }
 
 function put<T>(book: (T | undefined)[][], { keyspace, slot }: SlotAt, value: T): void {

@@ -14,7 +14,7 @@ import type { SlotAt } from '../protocol/messages.ts';
 import { type DeadSlot, DeadSlots } from '../replica/dead-slots.ts';
 import { ExpiringKeys } from '../replica/expiring-keys.ts';
 import {
-  type DotCreatorsOf,
+  type BystandersOf,
   PURGE_KEYSPACE,
   PurgeWatermarks,
   readPurgeRecord,
@@ -229,7 +229,7 @@ const NOBODY: readonly number[] = [];
 export async function loadPurgeState(context: BaseContext): Promise<PurgeState> {
   const { engine } = context;
   const unreadable = new Set<Slot>();
-  const watermarks = new PurgeWatermarks(engine, dotCreatorsOf(context), unreadable);
+  const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
   const terms = new TermBook(engine);
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
@@ -242,27 +242,23 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   return { watermarks, dead, expiring: new ExpiringKeys(context, dead), terms, unreadable };
 }
 
-/** The result is empty for keyspaces that have been removed from the configuration. */
-function dotCreatorsOf({ view, keyspaces }: BaseContext): DotCreatorsOf {
+/** The result is undefined for keyspaces that have been removed from the configuration. */
+function bystandersOf({ view, keyspaces }: BaseContext): BystandersOf {
   // The slots of one preference list share the array of its holders.
   const known = new Map(keyspaces.map((each) => [each, new WeakMap<object, readonly number[]>()]));
-  let everybody = NOBODY;
   return ({ keyspace, slot }: SlotAt) => {
     const configured = keyspaces.find(({ number }) => number === keyspace);
-    if (configured === undefined) return NOBODY;
+    if (configured === undefined) return undefined;
     const holders = view.holders(configured, slot);
-    if (!holders.includes(view.self)) return NOBODY;
+    if (!holders.includes(view.self)) return undefined;
     // After slots have moved, former primaries may have created dots too.
-    if (view.epoch > 1) {
-      if (everybody.length < view.memberCount) {
-        everybody = Array.from({ length: view.memberCount }, (_, each) => view.nodeNumber(each));
-      }
-      return everybody;
-    }
+    if (view.epoch > 1) return NOBODY;
     let numbers = known.get(configured)?.get(holders);
     if (numbers === undefined) {
-      const members = [...holders, ...fallbackCoordinators(view, configured, slot)];
-      numbers = members.map((member) => view.nodeNumber(member));
+      const writers = [...holders, ...fallbackCoordinators(view, configured, slot)];
+      const members = Array.from({ length: view.memberCount }, (_, member) => member);
+      const others = members.filter((member) => !writers.includes(member));
+      numbers = others.map((member) => view.nodeNumber(member));
       known.get(configured)?.set(holders, numbers);
     }
     return numbers;
