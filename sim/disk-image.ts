@@ -38,6 +38,8 @@ export interface DiskImage extends DiskContents {
   readonly birth: number | undefined;
   /** The latest topology that it has accepted as a voter, decided or not. */
   readonly accepted: AgreedTopology | undefined;
+  /** Whether a flush of the keyspace has removed the write here, also in a slot of other nodes. */
+  readonly hasFlushed: (keyspace: KeyspaceNumber, dot: Dot) => boolean;
 }
 
 export interface DiskOwner {
@@ -72,7 +74,10 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const absent = (name: string) => watermarks.objectAt(slotAtOf(name));
   const vote = await voteOn(engine);
   const accepted = vote?.accepted && decodeTopology(vote.accepted.value);
-  return { objects, absent, counts, hinted, topology, birth: vote?.birth, accepted };
+  const hasFlushed = (keyspace: KeyspaceNumber, dot: Dot) => {
+    return covers(watermarks.wholeOf(keyspace), dot);
+  };
+  return { objects, absent, counts, hinted, topology, birth: vote?.birth, accepted, hasFlushed };
 }
 
 async function readObjects(

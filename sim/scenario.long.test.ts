@@ -86,6 +86,7 @@ const MOVE_REGRESSIONS: typeof REGRESSIONS = [
   [1_010_878, 'a slot counted as rebuilt although its record was refused'],
   [1_010_941, 'a watermark that was unreadable when its slot was dropped came back'],
   [1_020_799, 'a node flushed without a member that it did not know yet'],
+  [1_031_236, 'the oracle missed the copy of a fallback that a flush had removed'],
 ];
 
 for (const [seed, what] of MOVE_REGRESSIONS) {

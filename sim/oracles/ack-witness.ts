@@ -114,7 +114,9 @@ export class AckWitness {
     };
     // Somebody may have joined while the disks were read.
     const held = [...disks].flatMap(([node, disk]) => {
-      return knows(disk, name, dot) || hasDropped(node) ? [node] : [];
+      // A flush beside the write may have removed the copy of a fallback since.
+      const isFlushed = fallbacks.includes(node) && disk.hasFlushed(keyspace, dot);
+      return knows(disk, name, dot) || hasDropped(node) || isFlushed ? [node] : [];
     });
     const liars = counted.filter((node) => !fallbacks.includes(node) && !held.includes(node));
     const mayBeBy = (topology: PlacedTopology) => {
