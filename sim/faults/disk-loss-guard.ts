@@ -136,7 +136,7 @@ export class DiskLossGuard {
     const copiesMin = COPIES_LEFT_MIN[fate];
     const images = await this.#inspector.inspectAll();
     const isRedundant = isReplaced
-      ? this.#hasCopiesOfAcknowledged(images, name, copiesMin)
+      ? this.#hasCopiesOfAcknowledged(images, name, copiesMin, isCalm)
       : this.#hasCopiesOfAll(images, name, copiesMin);
     if (!isRedundant || !this.#canDecideWithout(images, name) || isOver()) return false;
     this.#incomplete.add(name);
@@ -194,11 +194,13 @@ export class DiskLossGuard {
     });
   }
 
-  #hasCopiesOfAcknowledged(images: Images, lost: string, copiesMin: number): boolean {
+  #hasCopiesOfAcknowledged(images: Images, lost: string, copiesMin: number, isCalm = false) {
     const acknowledged = this.#history.writes.filter((write) => write.outcome === 'ok');
     return acknowledged.every(({ keyspace, key, dot }) => {
       const name = `${keyspace}/${key}`;
-      return this.#othersThan(lost, name).every((others) => {
+      // Only nodes that lag read the other side. After a cancelled plan it may never have filled.
+      const sides = this.#othersThan(lost, name).slice(0, isCalm ? 1 : 2);
+      return sides.every((others) => {
         const left = others.filter((holder) => {
           return dot !== undefined && knows(images.get(holder) as DiskImage, name, dot);
         });
