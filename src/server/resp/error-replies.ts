@@ -14,7 +14,7 @@
 import { type ErrorCode, KvorumError, lineOf } from '../../base/errors.ts';
 import type { ChangeOutcome, NoAnswer, WriteOutcome } from '../../node/store.ts';
 import { placeText } from '../explanation-text.ts';
-import { commonError, error, OK, type Reply } from './reply.ts';
+import { commonError, error, isError, OK, type Reply } from './reply.ts';
 
 const GENERIC = 'ERR';
 const DISK = 'MISCONF Errors writing to the disk.';
@@ -57,6 +57,8 @@ const WORDS: Readonly<Record<ErrorCode, string>> = {
   VALUE_TOO_LARGE: GENERIC,
 };
 
+const UNSERVED = /\[(INDETERMINATE|NO_ANSWER|NOT_ENOUGH_REPLICAS|OVERLOADED|UNREACHABLE)\]$/;
+
 const refusals = new WeakMap<KvorumError, Reply>();
 
 /** The reply for a preallocated error that refuses many requests; its encoding is kept. */
@@ -82,6 +84,11 @@ export function replyOf(code: ErrorCode, text: string): Reply {
 /** `text`: what happened and what to do. */
 export function errorText(code: ErrorCode, text: string): string {
   return `${WORDS[code]} ${text} [${code}]`;
+}
+
+/** Whether the cluster did not get a command done, although nothing is wrong with it. */
+export function isUnserved(reply: Reply): boolean {
+  return isError(reply) && UNSERVED.test(reply.text);
 }
 
 /** To a change that the cluster decides, of its `things`. */

@@ -18,7 +18,7 @@ import type { Call, Command } from './command.ts';
 import { isBarrier, keysOf } from './command-keys.ts';
 import { type Claim, CommandOrder, type ScheduledCommand } from './command-order.ts';
 import { denialOf } from './denials.ts';
-import { replyOf, replyOfRefusal, replyOfThrown } from './error-replies.ts';
+import { isUnserved, replyOf, replyOfRefusal, replyOfThrown } from './error-replies.ts';
 import type { SharedBudget } from './limits.ts';
 import { missingHint } from './missing-commands.ts';
 import { bytesOf, error, isError, isPushes, type Reply, type StreamedArray } from './reply.ts';
@@ -33,8 +33,9 @@ export interface CommandSet {
 }
 
 /**
- * The most time that a command may wait behind others of its connection. It is longer than the
- * deadline of a request, so the client has given up by then.
+ * A command that has waited longer, for one that then was not served, is refused: otherwise each of
+ * a hundred commands on a key that cannot be reached would use up a deadline of its own. Behind
+ * commands that are served it waits however long they take, so a slow pipeline has no gaps.
  */
 const QUEUED_MS_MAX = 5_000;
 /** A node that has its data waits no longer for the others. */
@@ -97,8 +98,6 @@ interface Pending {
  * cost too much.
  */
 const MANY_ARGUMENTS = 4_096;
-/** A command with more bytes may take seconds on a slow disk. */
-const LONG_BYTES = 1024 * 1024;
 const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
 const FREE: Claim = { kind: 'free' };
 const BARRIER: Claim = { kind: 'barrier' };
@@ -107,7 +106,7 @@ const ANSWERED_MAX = 256;
 const NO_ARGS: readonly Buffer[] = [];
 const TOO_LATE = replyOf(
   'OVERLOADED',
-  `it waited for more than ${QUEUED_MS_MAX} ms behind others of this connection; nothing was done`,
+  `it waited for more than ${QUEUED_MS_MAX} ms behind commands that failed; nothing was done`,
 );
 const INTERNAL_ERROR = error('ERR internal error');
 const SILENCE: Reply = { kind: 'silence' };
@@ -134,8 +133,6 @@ export class Pipeline {
   /** A command begins that is not among `#pending` yet; and what waits for the reply to it. */
   #isBeginning = false;
   readonly #afterBeginning: (() => void)[] = [];
-  /** When the last slow command ended. Commands behind it are allowed to have waited longer. */
-  #slowCommandEndedMs = 0;
   /** Set while commands wait for the node to be ready. They go on in their order. */
   #starting: Promise<void> | undefined;
 
@@ -286,7 +283,7 @@ export class Pipeline {
     }
     this.#push(pending);
     const scheduled = this.#order.arrive(pending, this.#claimOf(command, args));
-    if (scheduled.mayStart) this.#startAll([scheduled]);
+    if (scheduled.mayStart) this.#startAll([scheduled], null);
     else pending.queuedSinceMs = this.#parts.clock.monotonicMs();
   }
 
@@ -342,18 +339,11 @@ export class Pipeline {
     else release();
   }
 
-  #answer({ command, args, reply, queuedSinceMs }: Pending): Reply | Promise<Reply> {
-    const { session, store, server, clock, commands } = this.#parts;
-    if (command === undefined) {
+  #answer({ command, args, reply }: Pending): Reply | Promise<Reply> {
+    const { session, store, server, commands } = this.#parts;
+    if (command === undefined || reply === TOO_LATE) {
       noteRefusal(session, reply);
       return reply;
-    }
-    if (queuedSinceMs > 0) {
-      const sinceMs = Math.max(queuedSinceMs, this.#slowCommandEndedMs);
-      if (clock.monotonicMs() - sinceMs > QUEUED_MS_MAX) {
-        noteRefusal(session);
-        return TOO_LATE;
-      }
     }
     const isQueued = this.#starting !== undefined && session.transaction !== undefined;
     if (isQueued || (mayWait(command) && !this.#parts.isReady())) {
@@ -416,17 +406,12 @@ export class Pipeline {
     const { clock, server, session } = this.#parts;
     // It is answered in the protocol that it asks for, which it gets with its login.
     if (item.command?.name === 'hello') item.protocol = session.protocol;
-    const nowMs = clock.monotonicMs();
-    const tookMs = nowMs - item.begunMs;
-    server.diagnostics.slowLog.offer(item.args, tookMs, session);
-    const isLarge = item.args.length > MANY_ARGUMENTS || bytesOf(item.args) > LONG_BYTES;
-    // No request takes so long by itself: it was WAIT, a script, or CLIENT PAUSE held it up.
-    if (isLarge || tookMs > QUEUED_MS_MAX) this.#slowCommandEndedMs = nowMs;
+    server.diagnostics.slowLog.offer(item.args, clock.monotonicMs() - item.begunMs, session);
     item.reply = reply;
     item.isDone = true;
     item.args = NO_ARGS;
     this.#unfinished -= 1;
-    this.#startAll(this.#order.finish(scheduled));
+    this.#startAll(this.#order.finish(scheduled), reply);
     this.#writeDone();
     this.#parts.onProgress();
   }
@@ -439,7 +424,7 @@ export class Pipeline {
     scheduled: ScheduledCommand<Pending>,
     { count, next }: StreamedArray,
   ): Promise<void> {
-    const { writer, clock, roomToWrite } = this.#parts;
+    const { writer, roomToWrite } = this.#parts;
     const { isSilent, protocol } = scheduled.item;
     this.#isStreaming = true;
     if (!isSilent) writer.arrayOf(count);
@@ -453,19 +438,20 @@ export class Pipeline {
     this.#isStreaming = false;
     this.#heldBytes = 0;
     for (const message of this.#held.splice(0)) this.push(message);
-    this.#slowCommandEndedMs = clock.monotonicMs();
     if (!this.#isClosed) this.#finish(scheduled, SILENCE);
   }
 
   /**
    * Starts these commands and those that may start when they end. It is a loop because a thousand
-   * may end at once.
+   * may end at once. `before` is the reply to the command that they have waited for.
    */
-  #startAll(ready: readonly ScheduledCommand<Pending>[]): void {
+  #startAll(ready: readonly ScheduledCommand<Pending>[], before: Reply): void {
     if (ready.length === 0) return;
+    const isAfterFailure = isUnserved(before);
     const queue = [...ready];
     for (let i = 0; i < queue.length; i++) {
       const scheduled = queue[i] as ScheduledCommand<Pending>;
+      if (isAfterFailure && this.#isTooLate(scheduled.item)) scheduled.item.reply = TOO_LATE;
       const promise = this.#start(scheduled.item);
       if (promise === undefined) {
         this.#unfinished -= 1;
@@ -474,6 +460,12 @@ export class Pipeline {
         this.#await(promise, scheduled);
       }
     }
+  }
+
+  /** Commands without keys never are: without SELECT or MULTI the next ones mean something else. */
+  #isTooLate({ command, queuedSinceMs }: Pending): boolean {
+    if (command === undefined || admissionClassOf(command) === undefined) return false;
+    return this.#parts.clock.monotonicMs() - queuedSinceMs > QUEUED_MS_MAX;
   }
 
   #writeDone(): void {

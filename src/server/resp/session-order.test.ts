@@ -120,6 +120,58 @@ test('commands behind a long pause are carried out after it', async () => {
   assert.equal(replies, '+OK +OK $1 v');
 });
 
+/** Each write takes three seconds on its clock; one of the key `lost` is not confirmed. */
+function sluggish(): Partial<RespServerOptions> {
+  const real = nodeClock();
+  let laterMs = 0;
+  class SluggishStore extends SlowStore {
+    override async write(request: WriteRequest): Promise<WriteOutcome> {
+      const outcome = await super.write(request);
+      laterMs += 3_000;
+      return String(request.key) === 'lost' ? UNCONFIRMED : outcome;
+    }
+  }
+  const clock = { ...real, monotonicMs: () => real.monotonicMs() + laterMs };
+  return { store: new SluggishStore(), clock };
+}
+
+const UNCONFIRMED = { kind: 'indeterminate', needed: 2, got: 1 } as WriteOutcome;
+const SLUGGISH_ROWS: typeof ROWS = [
+  [
+    'a slow pipeline is carried out whole',
+    'SET k 1; SET k 2; SET k 3; SET k 4; GET k',
+    '+OK +OK +OK +OK $1 4',
+  ],
+  [
+    'also behind a command that the client got wrong',
+    'SET k a; SET k b; INCR k; GET k',
+    '+OK +OK -ERR value is not an integer or out of range $1 b',
+  ],
+  [
+    'commands that have waited long for a key that is not served are refused, and no others',
+    'SET lost 1; SET lost 2; SET lost 3; GET lost; SET k 1; SET k 2; SET k 3; GET k',
+    'INDETERMINATE INDETERMINATE OVERLOADED OVERLOADED +OK +OK +OK $1 3',
+  ],
+  [
+    'SELECT is not refused then',
+    'SET lost 1; SET lost 2; SELECT 1; GET k',
+    'INDETERMINATE INDETERMINATE +OK OVERLOADED',
+  ],
+  [
+    'a transaction is refused as a whole then, and is over',
+    'SET lost 1; SET lost 2; MULTI; SET k 1; EXEC; ECHO x',
+    'INDETERMINATE INDETERMINATE +OK OVERLOADED ' +
+      '-EXECABORT Transaction discarded because of previous errors. $1 x',
+  ],
+];
+
+for (const [title, lines, expected] of SLUGGISH_ROWS) {
+  test(title, async () => {
+    const replies = await talk(lines, sluggish());
+    assert.equal(replies.replaceAll(/-(?:ERR ind|TRYAGAIN).*?\[(\w+)\]/g, '$1'), expected);
+  });
+}
+
 test('messages come neither before SUBSCRIBE is answered nor within a reply', async () => {
   const server = await startTestServer({ store: new SlowStore() });
   const listener = connect(server.info.port, '127.0.0.1');
