@@ -230,3 +230,20 @@ test('after a stop of the process writes are refused for a second', async () => 
   await world.runFor(1_000);
   assert.equal(door.refusal('write'), undefined);
 });
+
+test('requests in batches fill the places while batches are slow or others refused', async () => {
+  const { admission: entered, world } = admission();
+  const { clock } = world.node('n2').boot();
+  const isFullAfter = async (pauseMs: number, tookMs: number) => {
+    await world.runFor(pauseMs);
+    entered.leaveBatch(1, 0, tookMs, clock.monotonicMs());
+    return entered.isFull('write');
+  };
+  for (let i = 0; i < 1_000; i++) entered.enterBatch(0);
+  assert.equal(await isFullAfter(0, 20), false);
+  assert.equal(await isFullAfter(0, 300), true);
+  assert.equal(await isFullAfter(600, 20), true);
+  assert.equal(entered.refusal('write')?.code, 'OVERLOADED');
+  assert.equal(await isFullAfter(600, 20), true);
+  assert.equal(await isFullAfter(600, 20), false);
+});

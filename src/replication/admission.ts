@@ -40,6 +40,12 @@ const SHARES: Readonly<Record<RequestClass, number>> = {
  * one alone. A power of two, so that sums are exact.
  */
 const BATCHED_PLACE = 1 / 8;
+/**
+ * After a batch that took longer, each request in a batch counts as a whole place, until none was
+ * slow or refused for REST_MS. Many connections with small batches would otherwise queue for
+ * seconds without filling the places.
+ */
+const SLOW_BATCH_MS = 250;
 /** Number of places for requests that cannot wait, as a multiple of the limit. */
 const HARD_LIMIT_FACTOR = 2;
 /** No further write is admitted while writes with this many bytes of values are in flight. */
@@ -93,6 +99,10 @@ export class Admission implements Gate {
   readonly #limit = new ConcurrencyLimit();
   /** Occupied places. */
   #inFlight = 0;
+  /** Number of requests in batches, and the places that each occupies beyond BATCHED_PLACE. */
+  #batched = 0;
+  #surcharge = 0;
+  #slowBatchMs = Number.NEGATIVE_INFINITY;
   #bytes = 0;
   #refusedMs = Number.NEGATIVE_INFINITY;
   #onFree: (() => void) | undefined;
@@ -136,7 +146,11 @@ export class Admission implements Gate {
   }
 
   isFull(kind: 'read' | 'write'): boolean {
-    return this.#inFlight >= this.#limit.value * SHARES[kind] || this.#bytes >= BYTES_MAX;
+    return this.#load >= this.#limit.value * SHARES[kind] || this.#bytes >= BYTES_MAX;
+  }
+
+  get #load(): number {
+    return this.#inFlight + this.#batched * this.#surcharge;
   }
 
   /** To be called at least every second, with the monotonic time. */
@@ -193,7 +207,7 @@ export class Admission implements Gate {
 
   /** The same for a request that had to wait for a disk or another node; counts its duration. */
   ended(bytes: number, tookMs: number, nowMs: number): void {
-    this.#limit.note(tookMs, this.#inFlight, nowMs);
+    this.#limit.note(tookMs, this.#load, nowMs);
     this.#leaveEarlier(1, nowMs - tookMs);
     this.leave(bytes);
   }
@@ -201,12 +215,17 @@ export class Admission implements Gate {
   /** Admits a request to a batch. Call it only if isFull() is false. */
   enterBatch(bytes: number): void {
     this.#inFlight += BATCHED_PLACE;
+    this.#batched += 1;
     this.#bytes += bytes;
   }
 
   /** Ends `count` requests of a batch, with `bytes` in all. */
   leaveBatch(count: number, bytes: number, tookMs: number, nowMs: number): void {
-    this.#limit.note(tookMs, this.#inFlight, nowMs);
+    if (tookMs > SLOW_BATCH_MS) this.#slowBatchMs = nowMs;
+    const isAtRest = nowMs - Math.max(this.#slowBatchMs, this.#refusedMs) >= REST_MS;
+    this.#surcharge = isAtRest ? 0 : 1 - BATCHED_PLACE;
+    this.#limit.note(tookMs, this.#load, nowMs);
+    this.#batched -= count;
     this.#leaveEarlier(count * BATCHED_PLACE, nowMs - tookMs);
     this.#inFlight -= count * BATCHED_PLACE - 1;
     this.leave(bytes);
