@@ -88,6 +88,7 @@ const MOVE_REGRESSIONS: typeof REGRESSIONS = [
   [1_020_799, 'a node flushed without a member that it did not know yet'],
   [1_031_236, 'the oracle missed the copy of a fallback that a flush had removed'],
   [1_031_438, 'the simulator kept a rotten disk for the nodes of a cancelled plan'],
+  [1_032_259, 'a node forgot a purged delete when it dropped the empty slot for damage'],
 ];
 
 for (const [seed, what] of MOVE_REGRESSIONS) {

@@ -5,8 +5,9 @@ import { actorOf } from '../causality/dot.ts';
 import type { Engine, Entry } from '../storage/engine.ts';
 import { openEngine } from '../storage/open-engine.ts';
 import { OWNER, put, TestServer } from '../storage/test-engine.ts';
-import { DamageHealer } from './damage-healer.ts';
+import { DamageHealer, dropSlots } from './damage-healer.ts';
 import { TermBook } from './linearizable/term-book.ts';
+import { DEFAULT_KEYSPACE } from './protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from './replica/purge-watermarks.ts';
 import { testContext } from './test-context.ts';
 import type { RoundMember } from './tombstone-gc/purge-round.ts';
@@ -104,3 +105,24 @@ test('a dropped slot loses its watermark, also one that only a later start can r
   const last = await start();
   deepEqual([last.unreadable.size, last.watermarks.watermarkOf(AT)], [0, []]);
 });
+
+for (const [hasKey, how, isKept] of [
+  [false, 'drop', true],
+  [true, 'drop', false],
+  [false, 'giveUp', false],
+] as const) {
+  const slot = hasKey ? 'a slot with a key' : 'an empty slot';
+  test(`${how}: ${slot} ${isKept ? 'keeps' : 'loses'} its watermark`, async () => {
+    const server = new TestServer();
+    const engine = await server.restart(SMALL);
+    const base = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+    const { dead, watermarks } = await server.settle(loadPurgeState(base));
+    const watermark = [{ actor: actorOf(1, 1), counter: 7 }];
+    await server.settle(watermarks.raise(AT, watermark, 0));
+    if (hasKey) engine.write([{ ...put('k', 'v'), ...AT, digest: { high: 1, low: 2 } }]);
+    const context = testContext({ dead, engine, watermarks, expiring: { recount: () => {} } });
+    const rounds = { leave: () => {} } as unknown as RoundMember;
+    dropSlots(context, rounds, DEFAULT_KEYSPACE, [AT.slot], how);
+    deepEqual(watermarks.watermarkOf(AT), isKept ? watermark : []);
+  });
+}

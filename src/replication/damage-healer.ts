@@ -262,7 +262,10 @@ export function dropSlots(
 ): void {
   for (const slot of slots) {
     rounds.leave({ keyspace, slot });
-    watermarks.lower({ keyspace, slot });
+    // An empty copy loses nothing. Its watermark may be all that is left of a delete that it has
+    // confirmed, and it is not rebuilt.
+    const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY);
+    if (how === 'giveUp' || !isEmpty) watermarks.lower({ keyspace, slot });
     dead.clear({ keyspace, slot });
   }
   if (slots.length === 0) return;
