@@ -6,7 +6,8 @@ import type { ClusterView } from '../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import { type ExpectedAnswers, PlainValue } from '../protocol/request.ts';
 import { testContext } from '../test-context.ts';
-import { type Meters, TurnBatches } from './turn-batches.ts';
+import type { Meters } from './batch-dependencies.ts';
+import { TurnBatches } from './turn-batches.ts';
 
 test('a request that no batch takes is counted by the coordinator alone', () => {
   const view: Partial<ClusterView> = {

@@ -1,0 +1,25 @@
+// What the reads, the writes and the linearizable requests of the fast path share on one node.
+
+import type { ReplicationContext } from '../context.ts';
+import type { Coordinator } from '../coordinator.ts';
+import type { GetOutcome, WriteOutcome } from '../protocol/request.ts';
+import type { PlainCopies } from '../replica/plain-copies.ts';
+import type { BatchScheduler } from './batch-scheduler.ts';
+import type { OpenPuts } from './open-puts.ts';
+import type { BatchMeter } from './put-batch.ts';
+import type { ReplicaSets } from './replica-sets.ts';
+
+export interface Meters {
+  readonly gets: BatchMeter<GetOutcome['kind']>;
+  readonly puts: BatchMeter<WriteOutcome['kind']>;
+}
+
+export interface BatchDependencies {
+  readonly context: ReplicationContext;
+  readonly coordinator: Coordinator;
+  readonly meters: Meters;
+  readonly copies: PlainCopies;
+  readonly openPuts: OpenPuts;
+  readonly sets: ReplicaSets;
+  readonly scheduler: BatchScheduler;
+}

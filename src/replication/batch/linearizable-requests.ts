@@ -1,0 +1,166 @@
+// Plain requests in linearizable keyspaces. The leader of the slot serves them in batches
+// (get-batch.ts, keep-batch.ts); other nodes forward them to the leader (forward-batch.ts).
+
+import type { NodeId } from '../../base/ids.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import { leadersOf } from '../linearizable/reign.ts';
+import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
+import { areLocal } from '../protocol/cluster-view.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import { majority } from '../protocol/quorum-requirement.ts';
+import type { ExpectedAnswers, PlainValue, Receipt } from '../protocol/request.ts';
+import type { BatchDependencies } from './batch-dependencies.ts';
+import { ForwardBatch, type ForwardParts } from './forward-batch.ts';
+import { KeepBatch } from './keep-batch.ts';
+import { nameOf } from './open-puts.ts';
+import type { PlainReads } from './plain-reads.ts';
+import type { ReplicaSet, Rules } from './replica-sets.ts';
+
+/** Numbers of keyspaces have one byte. */
+const KEYSPACES_MAX = 256;
+/** What goes with the key of a read in a linearizable keyspace. */
+const TERM_BYTES = 4;
+
+export class LinearizableRequests {
+  readonly #dependencies: BatchDependencies;
+  readonly #reads: PlainReads;
+  readonly #forwardParts: ForwardParts;
+  /** Requests for the leaders of other slots, by keyspace and leader. */
+  readonly #forwards = new Map<number, ForwardBatch>();
+  /** This node, alone in a list. */
+  #self: readonly NodeId[] | undefined;
+
+  constructor(dependencies: BatchDependencies, reads: PlainReads) {
+    const { context, coordinator, meters } = dependencies;
+    this.#dependencies = dependencies;
+    this.#reads = reads;
+    this.#forwardParts = { context, coordinator, ...meters, openPuts: new Set() };
+  }
+
+  /** As PlainRequests.get(). */
+  get(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+    if (this.#isForwarded(key)) return false;
+    if (this.getLed(rules, key, answers)) return true;
+    const forward = this.#forwardTo(rules, key);
+    forward?.addGet(key, answers);
+    return forward !== undefined;
+  }
+
+  /** As PlainRequests.put(). */
+  put(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
+    if (this.#isForwarded(key)) return false;
+    if (this.putLed(rules, key, value, answers)) return true;
+    const forward = this.#forwardTo(rules, key);
+    forward?.addPut(key, value, answers);
+    return forward !== undefined;
+  }
+
+  endTick(): void {
+    for (const batch of this.#forwards.values()) batch.send();
+    this.#forwards.clear();
+  }
+
+  #isForwarded(key: KeySpan): boolean {
+    const { openPuts } = this.#forwardParts;
+    return openPuts.size > 0 && openPuts.has(nameOf(key));
+  }
+
+  /**
+   * The batch for the leader of the slot. Undefined if that is this node, if it could not take the
+   * request into a batch of its own, or if its clock is not known yet.
+   */
+  #forwardTo({ keyspace }: Rules, { slot }: KeySpan): ForwardBatch | undefined {
+    const { context, coordinator, scheduler } = this.#dependencies;
+    const { clock, view } = context;
+    const leaders = leadersOf(view, keyspace, slot);
+    const [leader] = leaders;
+    const isMoving = view.holders(keyspace, slot).length > leaders.length;
+    if (leader === undefined || leader === view.self || isMoving) return undefined;
+    if (!areLocal(view, leaders) || !leaders.every((each) => view.isAlive(each))) return undefined;
+    const name = leader * KEYSPACES_MAX + keyspace.number;
+    const filling = this.#forwards.get(name);
+    if (filling !== undefined && filling.items.length < BATCH_BYTES_MAX) return filling;
+    const sentMs = coordinator.leaderClocks.at(leader, clock.monotonicMs());
+    if (sentMs === undefined) return undefined;
+    filling?.send();
+    const terms = { keyspace: keyspace.number, leader, sentMs };
+    const forward = new ForwardBatch(this.#forwardParts, terms);
+    this.#forwards.set(name, forward);
+    scheduler.awaitTickEnd();
+    return forward;
+  }
+
+  /** As get(), for a key in a linearizable keyspace whose slot this node leads. */
+  getLed(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+    const { keyspace } = rules;
+    const { context, coordinator, copies, meters, scheduler, sets } = this.#dependencies;
+    const { rebuild, view } = context;
+    const set = sets.setOf(rules, key);
+    if (set === undefined || rebuild.isRebuilding(key)) return false;
+    const needed = majority(set.primaries.length) - 1;
+    if (set.readable.length < needed) return false;
+    this.#reads.maybeSendEarly(set);
+    const reign = coordinator.reigns.present(key);
+    if (reign === undefined || reign.isOpen(key)) return false;
+    const { copy } = copies;
+    const peeked = copies.peek(key);
+    if (peeked === 'other') return false;
+    const isKnown = peeked === 'found';
+    if (!reign.isCurrent(isKnown ? copy : undefined, view.wallMs())) return false;
+    if (isKnown && copy.valueLength > answers.valueBytesMax) return false;
+    if (isKnown) copies.show();
+    // Whether it has expired was decided above, and a second look at the clock could say otherwise.
+    const isFound = isKnown && !copy.isTombstone;
+    const batch = set.gets ?? this.#reads.beginBatch(set, needed);
+    meters.gets.begin(0);
+    const { items } = batch;
+    const at = items.begin(key, TERM_BYTES);
+    items.end(at, items.buffer.writeUInt32BE(reign.term, at));
+    const receipt = this.#ledReceipt(keyspace, isKnown ? copy.time : undefined);
+    const number = this.#reads.expect(key, isKnown, isFound, answers, receipt, false);
+    batch.addLed(reign, answers, number, !isFound);
+    if (items.length >= BATCH_BYTES_MAX) scheduler.close(set);
+    return true;
+  }
+
+  /** As put(), likewise. */
+  putLed(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
+    const { keyspace } = rules;
+    const { context, coordinator, copies, meters, scheduler, sets } = this.#dependencies;
+    const { rebuild } = context;
+    const set = sets.setOf(rules, key);
+    if (set === undefined || !set.isWritable || rebuild.isRebuilding(key)) return false;
+    const reign = coordinator.reigns.present(key);
+    if (reign === undefined) return false;
+    const batch = (set.puts as KeepBatch | undefined) ?? this.#beginKeeps(set);
+    const time = reign.nextTime();
+    const sequence = copies.put(keyspace, key, value, batch.items, time);
+    if (sequence === 0) return false;
+    meters.puts.begin(value.length);
+    batch.add(sequence, copies, { answers, key, reign });
+    if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
+    return true;
+  }
+
+  /** The receipt of a read that the leader of a slot answers from its own copy. */
+  #ledReceipt({ durability }: Keyspace, token: number | undefined): Receipt {
+    const { view } = this.#dependencies.context;
+    this.#self ??= [view.nodeId(view.self)];
+    return { nodes: this.#self, fallbacks: [], durability, epoch: view.epoch, token };
+  }
+
+  #beginKeeps(set: ReplicaSet): KeepBatch {
+    const { context, meters, scheduler } = this.#dependencies;
+    const terms = { keyspace: set.rules.keyspace, primaries: set.primaries };
+    const listener = scheduler.listenerOf(set, () => batch.count);
+    const batch = new KeepBatch(
+      { context, meter: meters.puts },
+      terms,
+      BatchItems.take(),
+      listener,
+    );
+    set.puts = batch;
+    scheduler.sendLater(set);
+    return batch;
+  }
+}

@@ -1,0 +1,99 @@
+// Plain reads of keys of which this node is a replica. The local copy gives the expected answer,
+// and a batch asks other replicas whether they have the same version (get-batch.ts).
+
+import type { KeySpan } from '../../storage/engine.ts';
+import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
+import type { ExpectedAnswers, Receipt } from '../protocol/request.ts';
+import type { BatchDependencies } from './batch-dependencies.ts';
+import { GetBatch, type GetBatchParts } from './get-batch.ts';
+import { OwnReads } from './own-reads.ts';
+import type { ReplicaSet } from './replica-sets.ts';
+
+export class PlainReads {
+  readonly #dependencies: BatchDependencies;
+  readonly #batchParts: GetBatchParts;
+  readonly #ownReads: OwnReads;
+
+  constructor(dependencies: BatchDependencies) {
+    const { context, coordinator, meters, openPuts } = dependencies;
+    this.#dependencies = dependencies;
+    this.#batchParts = { context, coordinator, openPuts, meter: meters.gets };
+    this.#ownReads = new OwnReads(context.clock, meters.gets);
+  }
+
+  /** As PlainRequests.get(), for a read that needs `r` answers. */
+  get(set: ReplicaSet, r: number, key: KeySpan, answers: ExpectedAnswers): boolean {
+    const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
+    if (set.readable.length < r - 1) return false;
+    if (context.rebuild.isRebuilding(key) || openPuts.isResumed(key)) return false;
+    this.maybeSendEarly(set);
+    const peeked = copies.peek(key);
+    if (peeked === 'other') return false;
+    const isKnown = peeked === 'found';
+    if (isKnown) {
+      if (openPuts.mayHaveLost(copies.copy)) return false;
+      if (copies.copy.valueLength > answers.valueBytesMax) return false;
+    }
+    const isFound = isKnown && copies.show();
+    if (r === 1 && copies.sequence <= context.engine.durableSequence()) {
+      this.expect(key, isKnown, isFound, answers, set.rules.ownReceipt, true);
+      this.#ownReads.add(isFound);
+      return true;
+    }
+    const batch = set.gets ?? this.beginBatch(set, r - 1);
+    meters.gets.begin(0);
+    const { items } = batch;
+    const length = isKnown ? copies.copy.versionEnd - copies.copy.from : 0;
+    const at = items.begin(key, length);
+    const { buffer } = items;
+    const { bytes, from } = copies.copy;
+    for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
+    items.end(at, at + length);
+    const number = this.expect(key, isKnown, isFound, answers, batch.receipt, false);
+    batch.add(copies.sequence, answers, number, !isFound);
+    if (items.length >= BATCH_BYTES_MAX) scheduler.close(set);
+    return true;
+  }
+
+  endTick(): void {
+    this.#ownReads.endTurn();
+  }
+
+  /** Sends the waiting reads of the set if they are many. The next reads go to another node. */
+  maybeSendEarly(set: ReplicaSet): void {
+    const { scheduler, sets } = this.#dependencies;
+    if (scheduler.maybeSendEarly(set)) sets.refresh(set);
+  }
+
+  /** Begins the next batch of reads of the set, which `needed` other replicas must confirm. */
+  beginBatch(set: ReplicaSet, needed: number): GetBatch {
+    const { scheduler } = this.#dependencies;
+    const { keyspace } = set.rules;
+    const question = keyspace.isLinearizable ? 'confirm-many' : 'compare-many';
+    const terms = { keyspace, others: set.readable, needed, question } as const;
+    const batch = new GetBatch(this.#batchParts, terms, BatchItems.take(), () => {
+      scheduler.endGets(set, batch.count);
+    });
+    set.gets = batch;
+    scheduler.sendLater(set);
+    return batch;
+  }
+
+  /** Tells what this node has of the key: something if `isKnown`, a value if `isFound`. */
+  expect(
+    key: KeySpan,
+    isKnown: boolean,
+    isFound: boolean,
+    answers: ExpectedAnswers,
+    receipt: Receipt,
+    isFinal: boolean,
+  ): number {
+    const {
+      context: { watermarks },
+      copies,
+    } = this.#dependencies;
+    if (isFound) return answers.expectValue(copies, receipt, isFinal);
+    const context = isKnown ? copies.context : watermarks.objectAt(key).context;
+    return answers.expectMissing(context, receipt, isFinal);
+  }
+}
