@@ -23,6 +23,9 @@ const LONG = 15;
  * Up to this length, a loop in JavaScript is faster than a built-in copy, whose call costs 40 ns.
  */
 const LOOP_BYTES_MAX = 32;
+/** Decompression copies in steps of two words, which beats a built-in copy up to this length. */
+const STEP_BYTES = 8;
+const STEPS_BYTES_MAX = 160;
 
 /** The table has 16 KiB, so it fits into the first-level cache of a processor. */
 const HASH_BITS = 12;
@@ -65,12 +68,21 @@ export function compress(from: Uint8Array, to: Uint8Array): number {
   return writeLiterals(from, anchor, from.length, to, written, 0);
 }
 
-/** Returns a new buffer of `length` bytes. Throws BAD_BYTES if the block has another length. */
-export function decompress(block: Uint8Array, length: number): Buffer {
+/**
+ * Decompresses into a buffer of `length` bytes from `allocate`, by default a new buffer. Throws
+ * BAD_BYTES if the block has another length.
+ */
+export function decompress(
+  block: Uint8Array,
+  length: number,
+  allocate: (length: number) => Buffer = Buffer.allocUnsafeSlow,
+): Buffer {
   // No valid block expands more than this. Checked first, so that a corrupt length allocates
   // nothing.
   if (length > 255 * block.length) throw badBytes(`lz4: ${length} bytes from ${block.length}`);
-  const to = Buffer.allocUnsafeSlow(length);
+  const to = allocate(length);
+  const source = new DataView(block.buffer, block.byteOffset, block.length);
+  const target = new DataView(to.buffer, to.byteOffset, length);
   let written = 0;
   for (let at = 0; ; ) {
     if (at >= block.length) throw bad('a token is missing', at);
@@ -81,7 +93,10 @@ export function decompress(block: Uint8Array, length: number): Buffer {
       at += longLengthBytes(literals);
     }
     if (at + literals > block.length || written + literals > length) throw bad('literals', at);
-    copyInto(to, written, block, at, literals);
+    const hasSlack = at + literals + STEP_BYTES <= block.length;
+    if (literals <= STEPS_BYTES_MAX && hasSlack && written + literals + STEP_BYTES <= length) {
+      copySteps(target, written, source, at, literals);
+    } else copyInto(to, written, block, at, literals);
     at += literals;
     written += literals;
     if (at === block.length) break;
@@ -95,7 +110,9 @@ export function decompress(block: Uint8Array, length: number): Buffer {
     }
     match += MATCH_BYTES_MIN;
     if (written + match > length) throw bad('a match', at);
-    repeat(to, written, distance, match);
+    if (distance >= 4 && match <= STEPS_BYTES_MAX && written + match + STEP_BYTES <= length) {
+      copySteps(target, written, target, written - distance, match);
+    } else repeat(to, written, distance, match);
     written += match;
   }
   if (written !== length) throw badBytes(`lz4: ${written} bytes instead of ${length}`);
@@ -190,10 +207,25 @@ function copyInto(
   for (let index = 0; index < length; index++) to[at + index] = from[start + index] as number;
 }
 
+/**
+ * Copies in words of four bytes, and up to STEP_BYTES more than `length`. Within one buffer, the
+ * source must begin at least a word before the target.
+ */
+function copySteps(to: DataView, at: number, from: DataView, start: number, length: number): void {
+  for (let done = 0; done < length; done += STEP_BYTES) {
+    to.setInt32(at + done, from.getInt32(start + done, true), true);
+    to.setInt32(at + done + 4, from.getInt32(start + done + 4, true), true);
+  }
+}
+
 /** Appends `length` bytes at `at`, each equal to the one `distance` bytes before it. */
 function repeat(bytes: Uint8Array, at: number, distance: number, length: number): void {
-  if (length > LOOP_BYTES_MAX && distance >= length) {
-    bytes.copyWithin(at, at - distance, at - distance + length);
+  if (length > LOOP_BYTES_MAX) {
+    // Each copy doubles the part that repeats.
+    const from = at - distance;
+    for (let to = at, end = at + length; to < end; to += to - from) {
+      bytes.copyWithin(to, from, from + Math.min(to - from, end - to));
+    }
     return;
   }
   for (let to = at, from = at - distance; to < at + length; ) {

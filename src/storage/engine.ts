@@ -7,9 +7,11 @@
 
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace } from '../host/host.ts';
+import type { MemoryBudget } from './memory-budget.ts';
 import type { ChangeView, KeySpan } from './memtable/change-view.ts';
 import type { StoredSpan } from './table-entry.ts';
 
+export type { MemoryBudget } from './memory-budget.ts';
 export { ChangeView, KeySpan } from './memtable/change-view.ts';
 export { isDamage } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';
@@ -203,6 +205,8 @@ export interface Engine extends Reader {
   whenDurable(sequence: number): Promise<void>;
   snapshot(): Snapshot;
   readonly identity: Identity;
+  /** The budget of `--memory`, to which indexes outside the engine report their size too. */
+  readonly memory: MemoryBudget;
   /**
    * Durably starts a new incarnation greater than `known`. A node calls it when a peer knows of a
    * later incarnation of this node than the node itself does.
@@ -255,6 +259,9 @@ export interface EngineStats {
   readonly entries: number;
   /** Memory of the memtables. */
   readonly memoryBytes: number;
+  /** Allocated bytes of each part of the memory budget, and the size of the budget. */
+  readonly memoryByPart: Readonly<Record<string, number>>;
+  readonly memoryBudgetBytes: number;
   readonly memtableEntries: number;
   /** Full memtables that wait for a flush or are being flushed. */
   readonly sealedMemtables: number;

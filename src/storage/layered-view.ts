@@ -15,7 +15,7 @@ import type {
   Stored,
   StoredSpan,
 } from './engine.ts';
-import type { KeySpan } from './memtable/change-view.ts';
+import { KeySpan } from './memtable/change-view.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import {
   boundsOf,
@@ -41,13 +41,15 @@ import {
 import type { LiveTable, TableSet } from './tables/table-set.ts';
 
 export interface Layers {
-  /** Newest first. The first one may still accept writes. */
+  /** Newest first, all with the same seed. The first one may still accept writes. */
   readonly memtables: readonly Memtable[];
   /** Older ones, newest first, whose entries are in the tables too. */
   readonly flushed?: readonly Memtable[];
   readonly tables: TableSet;
   readonly drops: DropMap;
 }
+
+const lookupKey = new KeySpan();
 
 export class LayeredView implements Reader {
   readonly #memtables: readonly Memtable[];
@@ -79,8 +81,9 @@ export class LayeredView implements Reader {
 
   get(at: EngineKey): Stored | undefined | Promise<Stored | undefined> {
     const after = this.#drops.sequenceAt(at);
+    const hash = this.#inMemory[0]?.hashOf(lookupKey.of(at));
     for (const memtable of this.#inMemory) {
-      const found = memtable.get(at);
+      const found = memtable.get(at, hash);
       if (found !== undefined) return storedOf(found, after);
     }
     if (this.tables.all.length === 0) return undefined;
@@ -90,8 +93,9 @@ export class LayeredView implements Reader {
   /** See Engine.peek. */
   peek(key: KeySpan, found: StoredSpan): Peeked {
     const after = this.#drops.sequenceAt(key);
+    const hash = this.#inMemory[0]?.hashOf(key);
     for (const memtable of this.#inMemory) {
-      const kind = memtable.peek(key, found);
+      const kind = memtable.peek(key, found, hash);
       if (kind !== undefined) return isShown(kind, found.sequence, after) ? 'found' : 'absent';
     }
     return this.tables.all.length === 0 ? 'absent' : this.#peekTables(key, after, found);

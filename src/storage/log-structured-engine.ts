@@ -38,6 +38,7 @@ import { type OpenIdentity, OwnIdentity } from './identity-file.ts';
 import { LayeredView } from './layered-view.ts';
 import { CommitLog, type CommitLogOptions } from './log/commit-log.ts';
 import type { RecoveredLog } from './log/log-recovery.ts';
+import type { MemoryBudget } from './memory-budget.ts';
 import { ChangeView, type KeySpan } from './memtable/change-view.ts';
 import { bytesOfAll, type MemtableStack } from './memtable/memtable-stack.ts';
 import type { ScrubProgress } from './scrub/scrub-job.ts';
@@ -59,6 +60,7 @@ export interface RecoveredParts {
   readonly log: RecoveredLog;
   readonly tables: TableStore;
   readonly cache: BlockCache;
+  readonly memory: MemoryBudget;
   readonly space: SpaceWatch;
   readonly scrubProgress: ScrubProgress | undefined;
 }
@@ -118,6 +120,7 @@ export class LogStructuredEngine implements Engine {
       hasRoomFor: (bytes) => recovered.space.hasRoomFor(bytes),
     });
     this.#view = this.#currentView();
+    this.#reportMemory();
     const writePace = paceOfWrites(host.clock, () => this.#log.stats().logBytesWritten);
     const leastPaceUnless = (isBehind: () => boolean) => () => {
       return isBehind() || recovered.space.isLow ? Number.POSITIVE_INFINITY : writePace();
@@ -163,6 +166,10 @@ export class LogStructuredEngine implements Engine {
 
   get identity(): Identity {
     return this.#identity.current;
+  }
+
+  get memory(): MemoryBudget {
+    return this.#recovered.memory;
   }
 
   write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
@@ -300,6 +307,7 @@ export class LogStructuredEngine implements Engine {
       compactor: this.#compactor,
       scrubber: this.#scrubber,
       cache,
+      memory: this.memory,
       recovered: log,
       counts: this.#counts,
       space: space.stats,
@@ -422,6 +430,12 @@ export class LogStructuredEngine implements Engine {
 
   #renewView(): void {
     this.#view = this.#currentView();
+    this.#reportMemory();
+  }
+
+  #reportMemory(): void {
+    this.memory.setUsage('tables', tableMemoryOf(this.#tables.set));
+    this.memory.setUsage('memtables', this.#memtables.reservedBytes);
   }
 
   readonly #reportError = (error: unknown): void => {
@@ -480,6 +494,7 @@ export interface StatsSources {
   readonly flusher: Flusher;
   readonly compactor: Compactor;
   readonly cache: BlockCache;
+  readonly memory: MemoryBudget;
   readonly recovered: RecoveredLog;
   readonly counts: Pick<EngineStats, 'writesDelayed' | 'writesRefused' | 'corruptReads'>;
   readonly space: SpaceStats;
@@ -497,6 +512,8 @@ export function engineStats(sources: StatsSources): EngineStats {
     entries: memtables.entries + tableEntries,
     memtableEntries: memtables.entries,
     memoryBytes: memtables.memoryBytes,
+    memoryByPart: sources.memory.usage(),
+    memoryBudgetBytes: sources.memory.totalBytes,
     sealedMemtables: memtables.sealedCount,
     ...log,
     state: sources.state,
@@ -529,9 +546,7 @@ function tableStats(
 ): Pick<EngineStats, 'tablesPerLevel' | 'tableBytes' | 'liveBytes' | 'tableMemoryBytes'> {
   const tablesPerLevel: number[] = [];
   const bytesPerLevel: number[] = [];
-  let tableMemoryBytes = 0;
-  for (const { info, content } of set.all) {
-    if (!(content instanceof Error)) tableMemoryBytes += content.memoryBytes;
+  for (const { info } of set.all) {
     for (let level = tablesPerLevel.length; level <= info.level; level++) {
       tablesPerLevel.push(0);
       bytesPerLevel.push(0);
@@ -542,7 +557,13 @@ function tableStats(
   const tableBytes = bytesPerLevel.reduce((sum, bytes) => sum + bytes, 0);
   // The last level holds each key once, and usually it holds most keys.
   const liveBytes = bytesPerLevel.length > 1 ? Math.max(...bytesPerLevel) : tableBytes;
-  return { tablesPerLevel, tableBytes, liveBytes, tableMemoryBytes };
+  return { tablesPerLevel, tableBytes, liveBytes, tableMemoryBytes: tableMemoryOf(set) };
+}
+
+function tableMemoryOf(set: TableSet): number {
+  let bytes = 0;
+  for (const { content } of set.all) if (!(content instanceof Error)) bytes += content.memoryBytes;
+  return bytes;
 }
 
 export const DELAY_MS_MAX = 20;

@@ -23,6 +23,7 @@ import { segmentNumberOf } from './log/log-format.ts';
 import { type LogExpectation, type RecoveredLog, recoverLog } from './log/log-recovery.ts';
 import { UNFINISHED_NAME } from './log/log-segment.ts';
 import { type EngineHost, LogStructuredEngine } from './log-structured-engine.ts';
+import { MemoryBudget } from './memory-budget.ts';
 import { MemtableStack } from './memtable/memtable-stack.ts';
 import { readScrubProgress, SCRUB_NAME } from './scrub/scrub-job.ts';
 import { Summary } from './slot-summary.ts';
@@ -124,8 +125,9 @@ export async function openEngine(
       await tidyTables(host, recovered);
       const identity = claimed ?? (await nextIncarnation(host, before as StoredIdentity));
       const scrubProgress = await readScrubProgress(host.disk);
+      const memory = new MemoryBudget(limits.memoryBytes, cache);
       const parts = { lock, identity, memtables, log, tables, cache, space, scrubProgress };
-      return new LogStructuredEngine(host, parts, limits);
+      return new LogStructuredEngine(host, { ...parts, memory }, limits);
     } catch (error) {
       await tables.close();
       throw error;

@@ -47,7 +47,8 @@ export interface TablesBelow {
 }
 
 export class MemtableStack implements ChangeTarget {
-  readonly #random: Random;
+  /** All memtables share the seed of their hash, so that a lookup hashes its key once. */
+  readonly #seed: number;
   readonly #bytesMax: number;
   readonly #sealedMax: number;
   readonly #memory: MemtableMemory;
@@ -68,7 +69,7 @@ export class MemtableStack implements ChangeTarget {
     { memtableBytesMax, sealedMax }: MemtableLimits,
     { summary, drops }: TablesBelow,
   ) {
-    this.#random = random;
+    this.#seed = random.u32();
     this.#bytesMax = Math.min(memtableBytesMax, ARENA_BYTES_MAX);
     this.#sealedMax = sealedMax;
     // This memory holds only the records, while CHANGE_BYTES includes the index. So changes that
@@ -76,7 +77,7 @@ export class MemtableStack implements ChangeTarget {
     this.#memory = new MemtableMemory(Math.ceil(this.#bytesMax / 4) * 4, sealedMax + 1);
     this.summary = summary;
     this.#drops = drops;
-    this.#active = new Memtable(random.u32(), this.#memory);
+    this.#active = new Memtable(this.#seed, this.#memory);
     drops.neededFrom = () => {
       return (this.#flushed.at(-1) ?? this.#sealed[0]?.memtable ?? this.#active).firstSequence;
     };
@@ -108,6 +109,11 @@ export class MemtableStack implements ChangeTarget {
 
   get memoryBytes(): number {
     return this.newestFirst().reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+  }
+
+  /** Memory that the memtables take when all of them are in use. */
+  get reservedBytes(): number {
+    return this.#bytesMax * (this.#sealedMax + 1);
   }
 
   get active(): Memtable {
@@ -153,7 +159,7 @@ export class MemtableStack implements ChangeTarget {
     this.#active.seal();
     this.#sealed.push({ memtable: this.#active, summary: this.summary.sealed() });
     this.#keepFlushed(Math.max(0, this.#sealedMax - this.#sealed.length));
-    this.#active = new Memtable(this.#random.u32(), this.#memory);
+    this.#active = new Memtable(this.#seed, this.#memory);
     this.#activeBytes = 0;
   }
 

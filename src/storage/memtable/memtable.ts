@@ -124,9 +124,14 @@ export class Memtable {
     this.#lastSequence = sequence;
   }
 
-  get(at: EngineKey): KeyState | undefined {
+  /** The hash of a key in all memtables with the same seed. */
+  hashOf(key: KeySpan): number {
+    return hashOf(key, this.#seed);
+  }
+
+  get(at: EngineKey, hash?: number): KeyState | undefined {
     const lookupKey = this.#lookupKey.of(at);
-    const key = this.#index.find(hashOf(lookupKey, this.#seed), lookupKey);
+    const key = this.#index.find(hash ?? this.hashOf(lookupKey), lookupKey);
     return key === 0 ? undefined : this.#arena.stateCopyAt(key);
   }
 
@@ -134,8 +139,8 @@ export class Memtable {
    * Returns the kind of the key's newest value, and points `found` at the value until the next
    * change; undefined if the key is absent.
    */
-  peek(key: KeySpan, found: StoredSpan): EntryKind | undefined {
-    const address = this.#index.find(hashOf(key, this.#seed), key);
+  peek(key: KeySpan, found: StoredSpan, hash = this.hashOf(key)): EntryKind | undefined {
+    const address = this.#index.find(hash, key);
     this.#peeked = address;
     return address === 0 ? undefined : this.#arena.peekAt(address, found);
   }

@@ -1,28 +1,54 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { BlockCache } from './block-cache.ts';
+import { BlockCache, type TableCache } from './block-cache.ts';
 
 const block = (fill: string) => Buffer.alloc(800, fill);
-/** A cache with room for so many blocks of 800 bytes, overhead included. */
-const roomFor = (blocks: number) => new BlockCache(1000 * blocks);
+/** A cache with room for so many blocks of 800 bytes and their headers. */
+const roomFor = (blocks: number) => new BlockCache(816 * blocks);
 
-test('SIEVE: hit blocks are spared once, the hand goes on where it stopped', () => {
+test('a block that was hit survives one eviction', () => {
   const cache = roomFor(4);
   const table = cache.forTable(1, 1001);
-  const present = () =>
-    [0, 1, 2, 3, 4, 5, 6, 7].filter((n) => table.peek(n) !== undefined).join('');
-  for (const n of [0, 1, 2, 3]) table.put(n, block('x'));
+  const present = () => [0, 1, 2, 3, 4, 5, 6, 7].filter((n) => table.has(n)).join('');
+  for (const n of [0, 1, 2, 3]) table.put(n, block(String(n)));
   table.get(0);
   table.get(2);
-  table.put(4, block('x'));
-  equal(present(), '0234');
-  table.put(5, block('x'));
-  equal(present(), '0245');
-  table.put(6, block('x'));
-  equal(present(), '0256');
-  table.put(7, block('x'));
-  equal(present(), '0267');
-  equal(cache.stats().bytes, 4000);
+  table.peek(3);
+  table.put(4, block('4'));
+  equal(present(), '024');
+  deepEqual(table.get(2), block('2'));
+  table.put(5, block('5'));
+  table.put(6, block('6'));
+  equal(present(), '26');
+  equal(cache.stats().bytes, 2 * 816);
+});
+
+test('blocks keep their bytes through evictions, drops and changes of the limit', () => {
+  const cache = new BlockCache(400_000);
+  const tables = [1, 2, 3].map((number) => cache.forTable(number, 200));
+  const bytesOf = (table: number, n: number) =>
+    Buffer.alloc(1 + ((n * 997) % 6000), `${table}:${n}`);
+  let limit = 400_000;
+  for (let step = 0; step < 6000; step++) {
+    const at = step % 3;
+    const table = tables[at] as TableCache;
+    const n = (step * step) % (step % 2 === 0 ? 13 : 199);
+    const cached = table.get(n);
+    if (cached === undefined) table.put(n, bytesOf(at, n));
+    else ok(cached.equals(bytesOf(at, n)), `step ${step}`);
+    if (step % 701 === 0) {
+      cache.drop(table.number);
+      tables[at] = cache.forTable(table.number, 200);
+    }
+    if (step % 500 === 0) {
+      limit = (step * 7919) % 500_000;
+      cache.limitTo(limit);
+    }
+    ok(cache.allocatedBytes <= Math.min(limit, 400_000));
+  }
+  const { hits, misses, blocks } = cache.stats();
+  ok(hits > 1000 && misses > 1000, `${hits} hits, ${misses} misses`);
+  equal(blocks, tables.flatMap(({ addresses }) => [...addresses].filter(Boolean)).length);
 });
 
 test('the budget holds for any sizes, and a block above it is not kept', () => {
@@ -30,7 +56,7 @@ test('the budget holds for any sizes, and a block above it is not kept', () => {
   const table = cache.forTable(1, 1001);
   let kept = 0;
   for (let n = 0; n < 500; n++) {
-    table.put(n, Buffer.alloc((n * 37) % 5000));
+    table.put(n, Buffer.alloc((n * 37) % 3000));
     if (n % 3 === 0) table.get((n * 7) % (n + 1));
     ok(cache.stats().bytes <= 10_000);
     kept = cache.stats().blocks;
@@ -55,6 +81,6 @@ test('tables do not see the blocks of others, and drop takes only its own', () =
   one.put(0, block('x'));
   equal(cache.stats().blocks, 3);
   equal(cache.stats().hits, 1);
-  for (let n = 10; n < 40; n++) two.put(n, block('2'));
+  for (let n = 10; n < 23; n++) two.put(n, block('2'));
   equal(cache.stats().blocks, 10);
 });

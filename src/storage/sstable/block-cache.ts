@@ -1,52 +1,68 @@
 // The block cache keeps blocks of all tables, checked and decompressed, up to a total number of
-// bytes. It evicts with SIEVE (Zhang et al.: "SIEVE is Simpler than LRU", NSDI 2024): blocks form a
-// queue, and a hit only sets a bit of its block. To evict a block, a hand walks from the oldest
-// block to the newest, clears the bits that are set, and takes the first block whose bit is not
-// set.
+// bytes. It copies them into a few large segments and reuses these, so a block has no JavaScript
+// object, and an eviction leaves nothing for the garbage collector or for malloc.
 //
-//   oldest  a  b° c  d° e  newest     ° hit since the hand passed
-//              hand →                 clears the bit of b, evicts c, stops at d
+//   segment   record*, each at a multiple of 16 bytes
+//   record    table u32 · block u32 · length u32 · hit u32 · bytes of the block
 //
-// The blocks of each open table are in an array, so a hit needs no hashing.
+// Eviction is FIFO with reinsertion (CLOCK), a segment at a time. Blocks are appended to the newest
+// segment, and a hit only sets a flag. When no segment can be added, the oldest segment is
+// compacted: blocks with the flag move to its start and lose the flag, and the other blocks are
+// evicted. That segment then is the newest.
+//
+// Each open table has an array with the addresses of its blocks, so a hit needs no hashing.
 
-/** Memory for the objects of a cached block, in addition to its bytes. */
-const OVERHEAD_BYTES = 200;
+const HEADER_BYTES = 16;
+const [TABLE, BLOCK, LENGTH, HIT] = [0, 1, 2, 3];
+/** Compacting a segment of the maximum size takes about 0.1 ms. */
+const SEGMENT_BYTES_MAX = 1024 * 1024;
+/** Twice the largest usual block. */
+const SEGMENT_BYTES_MIN = 64 * 1024;
+/** A compaction evicts at most this fraction of the cache, unless the cache is very small. */
+const SEGMENT_SHARE = 1 / 16;
+/** An address is (segment id << 16 | offset / 16). Id 0 is unused, so address 0 means none. */
+const OFFSET_BITS = 16;
+const OFFSET_MASK = 2 ** OFFSET_BITS - 1;
+const SEGMENTS_MAX = 2 ** 16 - 1;
 
-class CachedBlock {
+class Segment {
+  readonly id: number;
   readonly bytes: Buffer;
-  readonly table: TableCache;
-  readonly block: number;
-  isHit = false;
-  older: CachedBlock | undefined;
-  newer: CachedBlock | undefined;
+  readonly words: Uint32Array;
+  /** Offset after the last record. */
+  end = 0;
 
-  constructor(bytes: Buffer, table: TableCache, block: number) {
-    this.bytes = bytes;
-    this.table = table;
-    this.block = block;
+  constructor(id: number, length: number) {
+    this.id = id;
+    this.bytes = Buffer.allocUnsafeSlow(length);
+    this.words = new Uint32Array(this.bytes.buffer);
   }
 
-  get cost(): number {
-    return this.bytes.length + OVERHEAD_BYTES;
+  addressOf(offset: number): number {
+    return this.id * 2 ** OFFSET_BITS + offset / HEADER_BYTES;
   }
+}
+
+function recordBytesOf(length: number): number {
+  return HEADER_BYTES + Math.ceil(length / HEADER_BYTES) * HEADER_BYTES;
 }
 
 export interface CacheStats {
   readonly hits: number;
   readonly misses: number;
   readonly blocks: number;
+  /** Size of the records of all cached blocks. */
   readonly bytes: number;
 }
 
 export class BlockCache {
   readonly #bytesMax: number;
+  readonly #segmentBytes: number;
   readonly #tables = new Map<number, TableCache>();
-  #oldest: CachedBlock | undefined;
-  #newest: CachedBlock | undefined;
-  /**
-   * The block at which the hand points; if undefined, the hand starts again at the oldest block.
-   */
-  #hand: CachedBlock | undefined;
+  readonly #segmentsById: (Segment | undefined)[] = [undefined];
+  /** Oldest first. */
+  readonly #queue: Segment[] = [];
+  #segmentsMax = 0;
   #bytes = 0;
   #blocks = 0;
   /** Hits and misses of tables that were dropped. */
@@ -54,43 +70,78 @@ export class BlockCache {
   #missesBefore = 0;
 
   constructor(bytesMax: number) {
+    const wanted = Math.max(SEGMENT_BYTES_MIN, bytesMax * SEGMENT_SHARE);
+    const segmentBytes = Math.min(bytesMax, wanted, SEGMENT_BYTES_MAX);
     this.#bytesMax = bytesMax;
+    this.#segmentBytes = Math.max(1, Math.floor(segmentBytes / HEADER_BYTES)) * HEADER_BYTES;
+    this.limitTo(bytesMax);
+  }
+
+  /** Memory of all segments, including their free space. */
+  get allocatedBytes(): number {
+    return this.#queue.length * this.#segmentBytes;
+  }
+
+  /**
+   * Sets the size of the cache to at most `bytes`, and never above its initial size. Frees the
+   * oldest segments if necessary; views of their blocks stay valid.
+   */
+  limitTo(bytes: number): void {
+    const segments = Math.floor(Math.min(bytes, this.#bytesMax) / this.#segmentBytes);
+    this.#segmentsMax = Math.max(0, Math.min(segments, SEGMENTS_MAX));
+    while (this.#queue.length > this.#segmentsMax) {
+      const oldest = this.#queue.shift() as Segment;
+      this.#compact(oldest, false);
+      this.#segmentsById[oldest.id] = undefined;
+    }
   }
 
   /** The cache of table `number`, which has so many blocks. It stays the same until drop(). */
   forTable(number: number, blocks: number): TableCache {
-    const table = this.#tables.get(number) ?? new TableCache(this, blocks);
+    const table = this.#tables.get(number) ?? new TableCache(this, number, blocks);
     this.#tables.set(number, table);
     return table;
   }
 
-  /** Removes all blocks of table `number` from the cache. */
+  /** Removes all blocks of table `number`. Their space is reused when their segment is compacted. */
   drop(number: number): void {
     const table = this.#tables.get(number);
     if (table === undefined) return;
     this.#tables.delete(number);
     this.#hitsBefore += table.hits;
     this.#missesBefore += table.misses;
-    for (const cached of table.cached) if (cached !== undefined) this.#remove(cached);
+    this.#blocks -= table.blocks;
+    this.#bytes -= table.bytes;
+    table.addresses.fill(0);
     table.isDropped = true;
   }
 
-  /**
-   * Adds a block, unless it alone exceeds the budget. `bytes` must not be a view of a larger
-   * buffer.
-   */
+  /** Returns a view of the block at `address`, which is valid until the next put(). */
+  read(address: number, isHit: boolean): Buffer {
+    const { bytes, words } = this.#segmentsById[address >>> OFFSET_BITS] as Segment;
+    const offset = (address & OFFSET_MASK) * HEADER_BYTES;
+    const header = offset / 4;
+    if (isHit) words[header + HIT] = 1;
+    const from = offset + HEADER_BYTES;
+    return bytes.subarray(from, from + (words[header + LENGTH] as number));
+  }
+
+  /** Copies a block into the cache, unless it is larger than a segment. */
   put(table: TableCache, block: number, bytes: Buffer): void {
-    const added = new CachedBlock(bytes, table, block);
-    if (table.isDropped || table.cached[block] !== undefined) return;
-    if (added.cost > this.#bytesMax) return;
-    while (this.#bytes + added.cost > this.#bytesMax) this.#evict();
-    table.cached[block] = added;
-    added.older = this.#newest;
-    if (this.#newest !== undefined) this.#newest.newer = added;
-    this.#newest = added;
-    this.#oldest ??= added;
-    this.#bytes += added.cost;
-    this.#blocks += 1;
+    const recordBytes = recordBytesOf(bytes.length);
+    if (table.isDropped || table.has(block)) return;
+    if (recordBytes > this.#segmentBytes || this.#segmentsMax === 0) return;
+    const segment = this.#segmentWithRoom(recordBytes);
+    const { end, words } = segment;
+    const header = end / 4;
+    words[header + TABLE] = table.number;
+    words[header + BLOCK] = block;
+    words[header + LENGTH] = bytes.length;
+    words[header + HIT] = 0;
+    segment.bytes.set(bytes, end + HEADER_BYTES);
+    segment.end += recordBytes;
+    table.addresses[block] = segment.addressOf(end);
+    this.#count(table, 1, recordBytes);
   }
 
   stats(): CacheStats {
@@ -103,41 +154,80 @@ export class BlockCache {
     return { hits, misses, blocks: this.#blocks, bytes: this.#bytes };
   }
 
-  #evict(): void {
-    let candidate = (this.#hand ?? this.#oldest) as CachedBlock;
-    while (candidate.isHit) {
-      candidate.isHit = false;
-      candidate = (candidate.newer ?? this.#oldest) as CachedBlock;
+  #segmentWithRoom(recordBytes: number): Segment {
+    let newest = this.#queue.at(-1);
+    // This ends within two rounds, because the first round clears all flags.
+    while (newest === undefined || newest.end + recordBytes > this.#segmentBytes) {
+      if (this.#queue.length < this.#segmentsMax) newest = this.#allocateSegment();
+      else {
+        newest = this.#queue.shift() as Segment;
+        this.#compact(newest, true);
+      }
+      this.#queue.push(newest);
     }
-    this.#hand = candidate;
-    this.#remove(candidate);
+    return newest;
   }
 
-  #remove(cached: CachedBlock): void {
-    const { older, newer } = cached;
-    if (this.#hand === cached) this.#hand = newer;
-    if (older === undefined) this.#oldest = newer;
-    else older.newer = newer;
-    if (newer === undefined) this.#newest = older;
-    else newer.older = older;
-    cached.table.cached[cached.block] = undefined;
-    this.#bytes -= cached.cost;
-    this.#blocks -= 1;
+  #allocateSegment(): Segment {
+    const unused = this.#segmentsById.indexOf(undefined, 1);
+    const id = unused === -1 ? this.#segmentsById.length : unused;
+    const segment = new Segment(id, this.#segmentBytes);
+    this.#segmentsById[id] = segment;
+    return segment;
+  }
+
+  /** Evicts the blocks of a segment. With `keepsHits`, blocks that were hit move to its start. */
+  #compact(segment: Segment, keepsHits: boolean): void {
+    const { bytes, words } = segment;
+    let end = 0;
+    for (let offset = 0, next = 0; offset < segment.end; offset = next) {
+      const header = offset / 4;
+      const block = words[header + BLOCK] as number;
+      const recordBytes = recordBytesOf(words[header + LENGTH] as number);
+      next = offset + recordBytes;
+      const table = this.#tables.get(words[header + TABLE] as number);
+      if (table?.addresses[block] !== segment.addressOf(offset)) continue;
+      if (keepsHits && words[header + HIT] === 1) {
+        words[header + HIT] = 0;
+        if (end !== offset) bytes.copyWithin(end, offset, next);
+        table.addresses[block] = segment.addressOf(end);
+        end += recordBytes;
+      } else {
+        table.addresses[block] = 0;
+        this.#count(table, -1, -recordBytes);
+      }
+    }
+    segment.end = end;
+  }
+
+  #count(table: TableCache, blocks: number, bytes: number): void {
+    table.blocks += blocks;
+    table.bytes += bytes;
+    this.#blocks += blocks;
+    this.#bytes += bytes;
   }
 }
 
-/** The cached blocks of one table. */
+/** The cached blocks of one table. A view of a block is valid until any table adds a block. */
 export class TableCache {
   readonly #cache: BlockCache;
-  readonly cached: (CachedBlock | undefined)[];
+  readonly number: number;
+  /** For each block of the table its address in the cache, or 0. */
+  readonly addresses: Uint32Array;
   hits = 0;
   misses = 0;
+  blocks = 0;
+  bytes = 0;
   isDropped = false;
 
-  constructor(cache: BlockCache, blocks: number) {
+  constructor(cache: BlockCache, number: number, blocks: number) {
     this.#cache = cache;
-    // Filled, so that V8 uses a flat array and not a dictionary.
-    this.cached = Array(blocks).fill(undefined);
+    this.number = number;
+    this.addresses = new Uint32Array(blocks);
+  }
+
+  has(block: number): boolean {
+    return this.addresses[block] !== 0;
   }
 
   /**
@@ -145,19 +235,17 @@ export class TableCache {
    * eviction.
    */
   get(block: number): Buffer | undefined {
-    const cached = this.cached[block];
-    if (cached === undefined) {
+    if (!this.has(block)) {
       this.misses += 1;
       return undefined;
     }
     this.hits += 1;
-    cached.isHit = true;
-    return cached.bytes;
+    return this.#cache.read(this.addresses[block] as number, true);
   }
 
   /** Returns a block for a scan, which neither counts nor protects it. */
   peek(block: number): Buffer | undefined {
-    return this.cached[block]?.bytes;
+    return this.has(block) ? this.#cache.read(this.addresses[block] as number, false) : undefined;
   }
 
   put(block: number, bytes: Buffer): void {

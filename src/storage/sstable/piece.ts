@@ -56,9 +56,14 @@ export function writeContent(to: ByteWriter, content: Buffer, { number, offset }
 
 /**
  * Checks a piece of `file` and returns its payload, which is a view unless it was compressed.
- * Throws CORRUPTION.
+ * `allocate` provides the buffer for a compressed payload. Throws CORRUPTION.
  */
-export function openPiece(piece: Buffer, file: string, place: Place): Buffer {
+export function openPiece(
+  piece: Buffer,
+  file: string,
+  place: Place,
+  allocate?: (length: number) => Buffer,
+): Buffer {
   const content = contentOf(piece, file, place);
   const flag = content[0];
   if (flag === PLAIN) return content.subarray(1);
@@ -66,7 +71,8 @@ export function openPiece(piece: Buffer, file: string, place: Place): Buffer {
   if (flag !== LZ4 || content.length < 5) {
     throw corruptionAt(file, offset, `flag ${flag} means nothing`);
   }
-  return decodingAt(file, offset, () => decompress(content.subarray(5), content.readUInt32BE(1)));
+  const length = content.readUInt32BE(1);
+  return decodingAt(file, offset, () => decompress(content.subarray(5), length, allocate));
 }
 
 /**

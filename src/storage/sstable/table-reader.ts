@@ -6,9 +6,9 @@
 //   TableCursor   entries in the order of their keys, for scans and compactions
 //   BlockFile     the blocks that both of them read
 
-import { copyInOwnMemory } from '../../base/bytes.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
 import type { StoredSpan } from '../engine.ts';
+import { decodingAt } from '../storage-errors.ts';
 import {
   type EntryKind,
   POINTER,
@@ -22,6 +22,7 @@ import { entriesOf, findInBlock, peekInBlock } from './block.ts';
 import type { BlockCache, TableCache } from './block-cache.ts';
 import { BlockIndex } from './block-index.ts';
 import { Filter } from './filter.ts';
+import { openPiece } from './piece.ts';
 import {
   decodeFooter,
   decodeProperties,
@@ -129,7 +130,7 @@ export class Table {
   /**
    * Returns the entry of `key`; `hash` is hashOfTableKey(key). Returns a promise only if a block
    * must be read. Rejects (or throws) with CORRUPTION or IO_ERROR. The key of the entry is `key`
-   * itself.
+   * itself, and its value is a copy.
    */
   get(key: TableKey, hash: number): TableEntry | undefined | Promise<TableEntry | undefined> {
     if (!this.#mayContain(hash)) return undefined;
@@ -139,7 +140,10 @@ export class Table {
     return payload.then((loaded) => this.#findIn(loaded, block, key));
   }
 
-  /** As get(), but never waits and starts no read; see TableSet.peek. Throws if it cannot read. */
+  /**
+   * As get(), but never waits and starts no read; see TableSet.peek. `found` is valid until the
+   * next read of any table. Throws if it cannot read.
+   */
   peek(key: TableKey, hash: number, found: StoredSpan): EntryKind | 'on-disk' | undefined {
     if (!this.#mayContain(hash)) return undefined;
     const block = this.#blocks.index.find(key);
@@ -195,9 +199,10 @@ export class Table {
     };
   }
 
-  /** Memory of filter and index. */
+  /** Memory of the filter, the index and the addresses of cached blocks. */
   get memoryBytes(): number {
-    return this.#filter.bytes + this.#blocks.index.bytes;
+    const { index, cache } = this.#blocks;
+    return this.#filter.bytes + index.bytes + cache.addresses.byteLength;
   }
 
   /**
@@ -217,12 +222,13 @@ export class Table {
 
   #findIn(payload: Buffer, block: number, key: TableKey): TableEntry | undefined {
     const entry = this.#decoding(block, () => findInBlock(payload, key));
-    if (entry === undefined) this.#filterFalsePositives += 1;
-    return entry;
+    if (entry !== undefined) return { ...entry, value: Buffer.from(entry.value) };
+    this.#filterFalsePositives += 1;
+    return undefined;
   }
 
   #decoding<T>(block: number, decode: () => T): T {
-    return decoding(this.number, this.#blocks.index.offset(block), decode);
+    return decodingAt(this.#blocks.name, this.#blocks.index.offset(block), decode);
   }
 }
 
@@ -291,7 +297,7 @@ export class TableCursor {
         continue;
       }
       const offset = this.#file.index.offset(this.#block);
-      const entries = decoding(this.#file.number, offset, () => entriesOf(payload));
+      const entries = decodingAt(this.#file.name, offset, () => entriesOf(payload));
       const selected = this.#inRange(entries);
       this.#block += 1;
       if (selected.length > 0) return selected;
@@ -302,18 +308,19 @@ export class TableCursor {
   #inMemory(block: number): Buffer | undefined {
     const run = this.#run;
     if (run === undefined || block < run.first || block > run.last) {
-      return this.#file.cache.peek(block);
+      // Entries are views of their block, and the cache reuses its memory.
+      const cached = this.#file.cache.peek(block);
+      return cached && Buffer.from(cached);
     }
     const payload = this.#file.blockOf(run, block);
-    // The cache needs a copy, because a view would keep the whole run in memory.
-    if (this.#fillCache) this.#file.cache.put(block, copyInOwnMemory(payload));
+    if (this.#fillCache) this.#file.cache.put(block, payload);
     return payload;
   }
 
   #readAhead(): BlockRun | Promise<BlockRun> {
     const first = this.#block;
     let last = first;
-    while (last < this.#lastBlock && this.#file.cache.peek(last + 1) === undefined) last += 1;
+    while (last < this.#lastBlock && !this.#file.cache.has(last + 1)) last += 1;
     return this.#file.readRun(first, last, this.#readBytes);
   }
 
@@ -341,8 +348,18 @@ interface BlockRun {
   readonly bytes: Buffer;
 }
 
-/** Buffer for one block as it is on the disk, reused for all reads. */
-let scratch = Buffer.alloc(0);
+/** Returns a function that provides buffers, each of which overwrites the previous buffer. */
+function createScratch(): (length: number) => Buffer {
+  let memory = Buffer.alloc(0);
+  return (length) => {
+    if (memory.length < length) memory = Buffer.allocUnsafeSlow(2 * length);
+    return memory.subarray(0, length);
+  };
+}
+
+/** Synchronous lookups allocate nothing: all of them read and decompress into the same memory. */
+const pieceScratch = createScratch();
+const payloadScratch = createScratch();
 
 /**
  * The blocks of an open table. A block is returned at once if it is in the cache or the page cache,
@@ -351,6 +368,7 @@ let scratch = Buffer.alloc(0);
  */
 class BlockFile {
   readonly number: number;
+  readonly name: string;
   readonly index: BlockIndex;
   readonly cache: TableCache;
   readonly #file: DiskFile;
@@ -361,6 +379,7 @@ class BlockFile {
   constructor(file: DiskFile, number: number, index: BlockIndex, cache: TableCache) {
     this.#file = file;
     this.number = number;
+    this.name = tableName(number);
     this.index = index;
     this.cache = cache;
   }
@@ -370,7 +389,10 @@ class BlockFile {
     return { count: this.#reads, bytes: this.#bytesRead };
   }
 
-  /** Returns a block for a lookup. A block that is read from the disk is added to the cache. */
+  /**
+   * Returns a block for a lookup. A block that is read from the disk is added to the cache. A block
+   * that is returned without a promise is valid until the next read of any table.
+   */
   get(block: number): Buffer | Promise<Buffer> {
     const cached = this.cache.get(block);
     if (cached !== undefined) return cached;
@@ -384,7 +406,7 @@ class BlockFile {
    * get() follows.
    */
   getNow(block: number): Buffer | undefined {
-    if (this.cache.peek(block) !== undefined) return this.cache.get(block);
+    if (this.cache.has(block)) return this.cache.get(block);
     const payload = this.#loading.has(block) ? undefined : this.#readNow(block);
     if (payload !== undefined) this.cache.misses += 1;
     return payload;
@@ -408,7 +430,7 @@ class BlockFile {
     const offset = this.index.offset(block);
     const from = offset - this.index.offset(run.first);
     const piece = run.bytes.subarray(from, from + this.index.length(block));
-    return payloadOf(piece, this.number, offset);
+    return openPiece(piece, this.name, { number: this.number, offset });
   }
 
   /** Waits for reads that are in flight, then closes the file. */
@@ -420,14 +442,14 @@ class BlockFile {
   /** Returns undefined if the block cannot be read without waiting. */
   #readNow(block: number): Buffer | undefined {
     const length = this.index.length(block);
-    // Reads share one buffer: a new buffer for each lookup would soon have to be garbage-collected.
-    if (scratch.length < length) scratch = Buffer.allocUnsafeSlow(2 * length);
-    const read = this.#file.readNow(scratch.subarray(0, length), this.index.offset(block));
+    const offset = this.index.offset(block);
+    const room = pieceScratch(length);
+    const read = this.#file.readNow(room, offset);
     if (read === undefined) return undefined;
     this.#count(length);
-    const payload = payloadOf(scratch.subarray(0, read), this.number, this.index.offset(block));
-    const isView = payload.buffer === scratch.buffer;
-    return this.#addToCache(block, isView ? copyInOwnMemory(payload) : payload);
+    const piece = read === length ? room : room.subarray(0, read);
+    const place = { number: this.number, offset };
+    return this.#addToCache(block, openPiece(piece, this.name, place, payloadScratch));
   }
 
   #readLater(block: number): Promise<Buffer> {

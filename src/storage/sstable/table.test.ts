@@ -267,7 +267,7 @@ test('cursors read ahead, use the cache, and fill it only if they may', async ()
   });
 });
 
-test('a block in the cache keeps no memory but its own', async () => {
+test('entries stay intact when the cache reuses the memory of their blocks', async () => {
   const entries = entriesUpTo(1000, 100);
   for (const [compression, memoryShare] of [
     [false, 0],
@@ -279,14 +279,13 @@ test('a block in the cache keeps no memory but its own', async () => {
     tests.machine.directory.setPace({ memoryShare });
     await tests.run(async () => {
       await tests.write(1, entries, { compression });
-      const table = await tests.open(1, new BlockCache(1e9));
-      const asked = entries[500] as TableEntry;
-      await lookUp(table, asked.key);
-      const page = await drain(table.cursor(START, undefined));
-      for (const { key } of [asked, ...page]) {
-        const cached = lookUp(table, key) as TableEntry;
-        ok(cached.value.buffer.byteLength < 5000, `${cached.value.buffer.byteLength} bytes`);
-      }
+      const table = await tests.open(1, new BlockCache(10_000));
+      const found = [];
+      for (const { key } of entries) found.push(await lookUp(table, key));
+      await lookUp(table, (entries[0] as TableEntry).key);
+      const scanned = await drain(table.cursor(START, undefined));
+      deepEqual(found, entries);
+      deepEqual(scanned, entries);
     });
   }
 });
