@@ -12,6 +12,9 @@
 //   it wait until it has ended.
 // - free (PING, CLIENT REPLY): starts after all commands before it have started and before all
 //   commands after it start.
+//
+// A command can also be blocked by something outside this order, namely earlier requests on the
+// fast path. It keeps its position, and does not start before unblock() is called.
 
 import { KeyGroups, keyHash } from './command-keys.ts';
 
@@ -29,7 +32,11 @@ export interface ScheduledCommand<Item> {
   groups: readonly KeyGroup<Item>[];
   /** Whether arrive() allowed it to start at once. */
   mayStart: boolean;
-  /** Number of its keys on which another group runs first; 0 if it may start or has started. */
+  isBlocked: boolean;
+  /**
+   * Number of its keys on which another group runs first, plus 1 while it is blocked; 0 if it may
+   * start or has started.
+   */
   waitsFor: number;
 }
 
@@ -72,16 +79,25 @@ export class CommandOrder<Item> {
     return this.#held.length > 0;
   }
 
-  /** Registers a command. If it may not start at once, a later finish() returns it. */
-  arrive(item: Item, claim: Claim): ScheduledCommand<Item> {
+  /** Whether a command on this key would start at once, whatever its effect. */
+  isKeyFree(key: Buffer): boolean {
+    if (this.#isBarrierRunning || this.#held.length > 0) return false;
+    return this.#lastGroups.find(keyHash(key)) === undefined;
+  }
+
+  /**
+   * Registers a command. If it may not start at once, a later finish() or unblock() returns it.
+   */
+  arrive(item: Item, claim: Claim, isBlocked = false): ScheduledCommand<Item> {
     const scheduled: ScheduledCommand<Item> = {
       item,
       claim,
       groups: NOTHING,
       mayStart: false,
+      isBlocked,
       waitsFor: 0,
     };
-    if (this.#held.length > 0 || !this.#isAdmissible(claim)) this.#held.push(scheduled);
+    if (this.#held.length > 0 || !this.#isAdmissible(scheduled)) this.#held.push(scheduled);
     else scheduled.mayStart = this.#admit(scheduled);
     return scheduled;
   }
@@ -97,21 +113,32 @@ export class CommandOrder<Item> {
     return this.#held.length === 0 ? ready : [...ready, ...this.#admitHeld()];
   }
 
+  /** Removes the block of a command; returns the commands that may start now, in order. */
+  unblock(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
+    scheduled.isBlocked = false;
+    // A held command has not counted its block yet.
+    if (scheduled.waitsFor === 0) return this.#admitHeld();
+    if (--scheduled.waitsFor > 0) return NOTHING;
+    this.#waiting--;
+    return [scheduled, ...this.#admitHeld()];
+  }
+
   #admitHeld(): ScheduledCommand<Item>[] {
     const ready: ScheduledCommand<Item>[] = [];
     let admitted = 0;
     for (; admitted < this.#held.length; admitted++) {
       const first = this.#held[admitted] as ScheduledCommand<Item>;
-      if (!this.#isAdmissible(first.claim)) break;
+      if (!this.#isAdmissible(first)) break;
       if (this.#admit(first)) ready.push(first);
     }
     if (admitted > 0) this.#held = this.#held.slice(admitted);
     return ready;
   }
 
-  #isAdmissible(claim: Claim): boolean {
+  #isAdmissible({ claim, isBlocked }: ScheduledCommand<Item>): boolean {
     if (this.#isBarrierRunning) return false;
     if (claim.kind === 'keyed') return true;
+    if (isBlocked) return false;
     return claim.kind === 'free' ? this.#waiting === 0 : this.#unfinished === 0;
   }
 
@@ -128,6 +155,7 @@ export class CommandOrder<Item> {
       const joined = keys.map((key) => this.#join(scheduled, keyHash(key), effect));
       scheduled.groups = joined.filter((group) => group !== undefined);
     }
+    if (scheduled.isBlocked) scheduled.waitsFor++;
     if (scheduled.waitsFor > 0) this.#waiting++;
     return scheduled.waitsFor === 0;
   }

@@ -106,11 +106,6 @@ export class Connection implements Waiter {
    * overloaded, and writes after it was stopped.
    */
   #isRefusing = false;
-  /**
-   * A command of this chunk had to wait for plain ones before it. The others go the same way as it,
-   * so that they do not wait for each other in turn.
-   */
-  #isMixed = false;
   /** The next command is the first after a pause, by which a client may be told of a move. */
   #isFirst = false;
   #isQueued = false;
@@ -157,18 +152,21 @@ export class Connection implements Waiter {
     });
     this.session.push = (message) => this.#push(message);
     this.session.afterReplies = (run) => this.#pipeline.afterReplies(run);
+    this.#plain = new PlainCommands({
+      ...parts,
+      session: this.session,
+      writer: this.#writer,
+      allowsFastPath: (key) => this.#pipeline.allowsFastPath(key),
+      onProgress: () => this.#askFlush(),
+    });
     this.#pipeline = new Pipeline({
       ...parts,
+      fastPath: this.#plain,
       session: this.session,
       writer: this.#writer,
       onProgress: () => this.#askFlush(),
       roomToWrite: () => this.#roomToWrite(),
       abort: () => this.destroy(),
-    });
-    this.#plain = new PlainCommands({
-      ...parts,
-      session: this.session,
-      onProgress: () => this.#askFlush(),
     });
     const part = limits.outputBytesMax / 16;
     // A socket reports that it has drained only if it was above its high-water mark.
@@ -204,7 +202,7 @@ export class Connection implements Waiter {
     this.#workedMs = Math.max(0, Math.min(this.#workedMs, OWED_MS_MAX) - SLICE_MS);
     if (this.#isOver) return;
     const hadPlain = this.#plain.count > 0;
-    this.#plain.release(this.#writer);
+    this.#pipeline.advance();
     // If a command has waited for these replies, its own may leave with them.
     if (!hadPlain || this.#plain.count > 0) this.#send();
     this.#pump();
@@ -343,15 +341,10 @@ export class Connection implements Waiter {
       }
       const plain = this.#takePlain();
       if (plain === 'taken') continue;
-      if (plain === 'other' && this.#plain.isOpen) {
-        this.#isMixed = true;
-        this.#isPaused = true;
-        return;
-      }
       if (plain === 'other' && (this.#parser.hasMore || this.#nextCommand !== undefined)) {
         sinceMs = clock.monotonicMs();
       }
-      const args = plain === 'other' ? this.#nextOther() : undefined;
+      const args = plain === 'other' ? (this.#nextCommand ?? this.#parser.next()) : undefined;
       if (args === undefined) {
         if (this.#parser.error === undefined && this.#parseMore()) continue;
         if (sinceMs !== undefined) this.#workedMs += clock.monotonicMs() - sinceMs;
@@ -383,14 +376,10 @@ export class Connection implements Waiter {
     if (this.#hasClientEnded || this.session.isQuitting) this.#isEnding = true;
   }
 
-  /** Begins the next command if it is plain and no other one is unfinished. */
+  /** Begins the next command on the fast path if it can. The store applies admission control. */
   #takePlain(): 'taken' | 'incomplete' | 'other' {
-    const { store, takesPlain } = this.#parts;
-    if (!takesPlain || this.#isFirst) return 'other';
-    if (this.#nextCommand !== undefined || this.#pipeline.inFlight > 0) {
-      return 'other';
-    }
-    if (this.#isMixed || this.#isRefusing || store.gate.isFull('read')) return 'other';
+    if (!this.#parts.takesPlain || this.#isFirst) return 'other';
+    if (this.#nextCommand !== undefined || this.#isRefusing) return 'other';
     if (this.session.listening !== undefined || this.session.tracking !== undefined) return 'other';
     const found = this.#plain.take(this.#parser);
     if (found === 'taken') {
@@ -399,12 +388,6 @@ export class Connection implements Waiter {
       this.#askFlush();
     }
     return found;
-  }
-
-  /** The next command for the pipeline. All plain ones before it are answered. */
-  #nextOther(): readonly Buffer[] | undefined {
-    if (this.#plain.count > 0) this.#plain.release(this.#writer);
-    return this.#nextCommand ?? this.#parser.next();
   }
 
   /** Reserves memory for a complete command; false if the command was refused for its size. */
@@ -448,7 +431,6 @@ export class Connection implements Waiter {
     if (chunk === undefined) return false;
     this.#receivedMs = chunk.receivedMs;
     this.#isRefusing = this.#parts.store.gate.afterStop !== undefined;
-    this.#isMixed = false;
     this.#parser.push(chunk.bytes);
     return true;
   }

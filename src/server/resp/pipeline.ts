@@ -5,18 +5,24 @@
 // once, without a promise. All other commands wait in `#pending` until the replies before them are
 // written.
 //
+// Fast-path requests (plain-commands.ts) have a queue of their own, and run beside these commands.
+// Each entry of `#pending` records how many fast-path replies precede it, which merges the two
+// queues. A command is blocked while an earlier fast-path request on one of its keys is open; a
+// command without keys is blocked until all earlier fast-path replies are written.
+//
 // Large replies do not accumulate: the larger they are, the fewer commands run concurrently, and a
 // streamed array is produced as fast as the client reads it.
 //
 // The session (protocol, CLIENT REPLY) is read when a command starts. That is correct because a
 // command that changes the session starts after all commands before it and before all after it.
 
+import type { ByteSpan } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Log } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { Call, Command } from './command.ts';
 import { isBarrier, keysOf } from './command-keys.ts';
-import { type Claim, CommandOrder, type ScheduledCommand } from './command-order.ts';
+import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { checkCommandSize } from './command-size.ts';
 import { isUnserved, replyOf, replyOfRefusal, replyOfThrown } from './error-replies.ts';
 import type { SharedBudget } from './limits.ts';
@@ -55,7 +61,30 @@ const READY_POLL_MS = 20;
 /** Where replies go, in the order of the commands. */
 export type ReplySink = Pick<RespWriter, 'protocol' | 'write' | 'arrayOf'>;
 
+/** The replies to the fast-path requests of the connection, numbered in order of arrival. */
+export interface FastPathReplies {
+  /** Number of replies that are not written yet. */
+  readonly count: number;
+  /** The number that the next request will get. */
+  readonly nextNumber: number;
+  /** The number of the first reply that is not final; `nextNumber` if all are final. */
+  firstOpenNumber(): number;
+  /** Whether a command with this effect on `key` must wait for an open request. */
+  conflictsWith(key: Buffer, effect: Effect): boolean;
+  /** Writes the leading final replies with numbers below `end`. Returns whether none is left. */
+  releaseBefore(end: number): boolean;
+}
+
+const NO_FAST_PATH: FastPathReplies = {
+  count: 0,
+  nextNumber: 0,
+  firstOpenNumber: () => 0,
+  conflictsWith: () => false,
+  releaseBefore: () => true,
+};
+
 export interface PipelineParts {
+  readonly fastPath?: FastPathReplies;
   readonly session: Session;
   readonly store: Store;
   readonly server: RespServerInfo;
@@ -86,6 +115,8 @@ interface Pending {
   readonly command: Command | undefined;
   args: readonly Buffer[];
   reply: Reply;
+  /** The fast-path replies with lower numbers precede this reply. */
+  fastPathEnd: number;
   /** Bytes of the shared budget that are released if the command never starts. */
   reservedBytes: number;
   /** Monotonic time since when the command has waited for its start; 0 if it did not have to. */
@@ -106,6 +137,8 @@ interface Pending {
  * cost too much.
  */
 const MANY_ARGUMENTS = 4_096;
+/** A command with more keys waits for all earlier fast-path requests, for the same reason. */
+const COMPARED_KEYS_MAX = 8;
 const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
 const FREE: Claim = { kind: 'free' };
 const BARRIER: Claim = { kind: 'barrier' };
@@ -131,6 +164,9 @@ const FIRST_WINDOW = 4;
 export class Pipeline {
   readonly #parts: PipelineParts;
   readonly #order: CommandOrder<Pending>;
+  readonly #fastPath: FastPathReplies;
+  /** The commands that wait for fast-path requests, in order of arrival. */
+  #blocked: ScheduledCommand<Pending>[] = [];
   /** In order of arrival; entries before `#first` are answered. */
   #pending: Pending[] = [];
   #first = 0;
@@ -158,6 +194,7 @@ export class Pipeline {
   constructor(parts: PipelineParts) {
     this.#parts = parts;
     this.#order = new CommandOrder(parts.hashSeed);
+    this.#fastPath = parts.fastPath ?? NO_FAST_PATH;
   }
 
   /** Number of commands that are not answered yet. */
@@ -176,6 +213,29 @@ export class Pipeline {
   /** How many commands may be unfinished so that their replies stay below outputBytesMax. */
   get window(): number {
     return this.#window;
+  }
+
+  /** Whether a fast-path request for `key` may start before the unfinished commands end. */
+  allowsFastPath(key: ByteSpan): boolean {
+    if (this.#order.isIdle) return true;
+    return this.#deferred === undefined && this.#order.isKeyFree(key.view());
+  }
+
+  /** Writes the fast-path replies that are due, and starts the commands that waited for them. */
+  advance(): void {
+    this.#writeDone();
+    while (this.#blocked.length > 0) {
+      const { count, nextNumber } = this.#fastPath;
+      const firstOpen = this.#fastPath.firstOpenNumber();
+      const stillBlocked = this.#blocked.findIndex(({ claim, item }) => {
+        return item.fastPathEnd > (claim.kind === 'keyed' ? firstOpen : nextNumber - count);
+      });
+      if (stillBlocked === 0) return;
+      const freed = this.#blocked.splice(0, stillBlocked < 0 ? this.#blocked.length : stillBlocked);
+      const ready = freed.flatMap((scheduled) => this.#order.unblock(scheduled));
+      this.#startAll(ready, null);
+      this.#writeDone();
+    }
   }
 
   /** Admission class of the command; undefined if it bypasses admission control. */
@@ -229,9 +289,9 @@ export class Pipeline {
   /** Calls `run` between two replies, after those to all commands that have come so far. */
   afterReplies(run: () => void): void {
     if (this.#isBeginning) this.#afterBeginning.push(run);
-    else if (this.inFlight === 0) run();
+    else if (this.#isAllAnswered) run();
     else if (this.inFlight >= WAITING_MAX) this.#parts.abort();
-    else this.#pending.push({ ...pendingOf(undefined, NO_ARGS, SILENCE), isDone: true, run });
+    else this.#append({ ...pendingOf(undefined, NO_ARGS, SILENCE), isDone: true, run });
   }
 
   /** Answers an error for input that is not a command, after all earlier replies. */
@@ -246,6 +306,7 @@ export class Pipeline {
     forgetTransaction(this.#parts.session);
     for (const { reservedBytes } of this.#pending) this.#parts.commandMemory.take(-reservedBytes);
     this.#pending = [];
+    this.#blocked = [];
     this.#first = 0;
     this.#unfinished = 0;
   }
@@ -272,9 +333,23 @@ export class Pipeline {
     const pending = pendingOf(undefined, NO_ARGS, reply);
     this.#start(pending);
     const last = this.#pending.at(-1);
-    if (last === undefined) this.#write(pending);
-    else if (canJoin(last, pending)) last.count += 1;
-    else this.#pending.push(pending);
+    if (last?.fastPathEnd === this.#fastPath.nextNumber && canJoin(last, pending)) last.count += 1;
+    else this.#writeOrAppend(pending);
+  }
+
+  get #isAllAnswered(): boolean {
+    return this.inFlight === 0 && this.#fastPath.count === 0;
+  }
+
+  /** For a command that is done. */
+  #writeOrAppend(pending: Pending): void {
+    if (this.#isAllAnswered) this.#write(pending);
+    else this.#append(pending);
+  }
+
+  #append(pending: Pending): void {
+    pending.fastPathEnd = this.#fastPath.nextNumber;
+    this.#pending.push(pending);
   }
 
   #enter(
@@ -286,11 +361,11 @@ export class Pipeline {
     const pending = pendingOf(command, args, reply);
     pending.reservedBytes = reservedBytes;
     if (command !== undefined) this.#noteTransaction(command);
-    if (this.#order.isIdle) {
+    if (this.#order.isIdle && this.#fastPath.count === 0) {
       this.#isBeginning = true;
       const promise = this.#start(pending);
       this.#isBeginning = false;
-      if (promise === undefined) this.#write(pending);
+      if (promise === undefined) this.#writeOrAppend(pending);
       else {
         this.#push(pending);
         const scheduled = this.#order.arrive(pending, this.#claimOf(command, args));
@@ -302,9 +377,22 @@ export class Pipeline {
       return;
     }
     this.#push(pending);
-    const scheduled = this.#order.arrive(pending, this.#claimOf(command, args));
+    const claim = this.#claimOf(command, args);
+    const isBlocked = this.#mustWaitForFastPath(command, claim);
+    const scheduled = this.#order.arrive(pending, claim, isBlocked);
+    if (isBlocked) this.#blocked.push(scheduled);
     if (scheduled.mayStart) this.#startAll([scheduled], null);
     else pending.queuedSinceMs = this.#parts.clock.monotonicMs();
+  }
+
+  #mustWaitForFastPath(command: Command | undefined, claim: Claim): boolean {
+    const fastPath = this.#fastPath;
+    // A command that is held already waits for all fast-path replies.
+    if (fastPath.count === 0 || this.#order.isHolding) return false;
+    if (claim.kind !== 'keyed' || claim.keys.length > COMPARED_KEYS_MAX) return true;
+    // A script, which counts its keys, may use more keys than it names.
+    if (command?.keys.countAt !== undefined) return true;
+    return claim.keys.some((key) => fastPath.conflictsWith(key, claim.effect));
   }
 
   #noteTransaction(command: Command): void {
@@ -317,7 +405,7 @@ export class Pipeline {
   }
 
   #push(pending: Pending): void {
-    this.#pending.push(pending);
+    this.#append(pending);
     this.#unfinished += 1;
   }
 
@@ -361,6 +449,8 @@ export class Pipeline {
 
   #answer({ command, args, reply }: Pending): Reply | Promise<Reply> {
     const { session, store, server, commands } = this.#parts;
+    // The command was parsed while a QUIT before it was waiting.
+    if (session.isQuitting && command !== undefined) return SILENCE;
     if (command === undefined || reply === TOO_LATE) {
       if (command !== undefined) callsOf(server.counters, command).rejected += 1;
       noteRefusal(session, reply);
@@ -521,6 +611,7 @@ export class Pipeline {
     this.#isWriting = true;
     while (this.#first < this.#pending.length) {
       const pending = this.#pending[this.#first] as Pending;
+      if (!this.#fastPath.releaseBefore(pending.fastPathEnd)) break;
       // One that nobody wants is over at once.
       if (!pending.isDone) this.#beginStreaming(pending);
       if (!pending.isDone) break;
@@ -528,6 +619,7 @@ export class Pipeline {
       this.#write(pending);
       pending.reply = null;
     }
+    if (this.inFlight === 0) this.#fastPath.releaseBefore(this.#fastPath.nextNumber);
     this.#isWriting = false;
     this.#forgetAnswered();
   }
@@ -609,6 +701,7 @@ function pendingOf(command: Command | undefined, args: readonly Buffer[], reply:
     command,
     args,
     reply,
+    fastPathEnd: 0,
     reservedBytes: 0,
     queuedSinceMs: 0,
     streamReply: undefined,

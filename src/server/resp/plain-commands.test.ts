@@ -275,6 +275,30 @@ describe('the replies to plain commands', () => {
     equal(broken.sent, '');
   });
 
+  it('do not wait for another command between them, which keeps its place', async () => {
+    const sets = command('SET', 'a', '1') + command('SET', 'b', '2');
+    const client = new Conversation().receive(sets + command('EXISTS', 'c') + sets);
+    equal(client.plain.unanswered.length, 5);
+    equal((await client.finish()).sent, '+OK\r\n+OK\r\n:0\r\n+OK\r\n+OK\r\n');
+  });
+
+  it('delay only the commands on their own key', async () => {
+    const client = new Conversation().receive(command('GET', 'a') + command('GET', 'b'));
+    client.receive(command('APPEND', 'a', 'x') + command('GET', 'a') + command('SET', 'c', '1'));
+    await client.answer(1);
+    await client.endTurn();
+    equal(client.plain.unanswered.length, 2, 'the first GET and the SET');
+    equal(client.store.valueOf(client.connection.session.keyspace, Buffer.from('a')), undefined);
+    equal((await client.finish()).sent, '$-1\r\n$-1\r\n:1\r\n$1\r\nx\r\n+OK\r\n');
+  });
+
+  it('precede a QUIT, after which nothing is executed', async () => {
+    const client = new Conversation();
+    client.receive(command('SET', 'a', '1') + command('QUIT') + command('SET', 'b', '2'));
+    equal((await client.finish()).sent, '+OK\r\n+OK\r\n');
+    equal(client.store.valueOf(client.connection.session.keyspace, Buffer.from('b')), undefined);
+  });
+
   it('leave a receipt for WAIT', async () => {
     const client = new Conversation().receive(three);
     client.receive(command('WAIT', '2', '100'));

@@ -8,10 +8,9 @@
 // or said what it is instead. Replies leave in the order of the commands. Those to KV.GET and
 // KV.PUT end with a receipt, which is added when they leave.
 //
-// All other commands take the way through pipeline.ts. The two never mix on one connection: a plain
-// request is taken only if no other command is unfinished, and another command begins only when all
-// expected replies are final. So it sees what was written before it, and its reply comes after
-// theirs.
+// All other commands, and requests that the store declines, go through pipeline.ts, which also
+// merges the replies of both paths. A request is taken only if no unfinished command there has its
+// key, so a slow command delays neither the requests before it nor those after it.
 //
 // The store takes only keys of which this node is a primary, so none of them needs a MOVED.
 
@@ -31,13 +30,14 @@ import {
   type WriteReceipt,
 } from '../../node/store.ts';
 import { slotOf } from '../../ring/slot.ts';
+import type { Effect } from './command-order.ts';
 import { countRead } from './commands/key-access.ts';
 import { readReply, writeReply } from './commands/kv-commands.ts';
 import { valueReply, writtenReply } from './commands/string-commands.ts';
 import { mayRunPlain } from './denials.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
 import type { RespLimits } from './limits.ts';
-import { replyOfFailure } from './pipeline.ts';
+import { type FastPathReplies, replyOfFailure } from './pipeline.ts';
 import { countError } from './recorded-call.ts';
 import { bytesOf, isError, OK, type Reply } from './reply.ts';
 import { type PlainName, RespParser } from './resp-parser.ts';
@@ -59,7 +59,10 @@ export interface PlainCommandsParts {
   readonly log: Log;
   /** Shared by all connections. */
   readonly receipts: ReceiptEncoder;
+  readonly writer: RespWriter;
   isReady(): boolean;
+  /** See Pipeline.allowsFastPath(). */
+  allowsFastPath(key: ByteSpan): boolean;
   /** Called when replies can be released. */
   onProgress(): void;
 }
@@ -96,6 +99,7 @@ const NAMES: Readonly<Record<PlainName, Name>> = {
 /** The arguments of the present command. No command keeps them, so all connections share them. */
 const key = new ByteSpan();
 const value = new PlainValue();
+const otherKey = new ByteSpan();
 
 const NO_CHUNK: Buffer = Buffer.alloc(0);
 
@@ -107,7 +111,7 @@ interface TimedCall {
   readonly fromMs: number;
 }
 
-export class PlainCommands implements ExpectedAnswers {
+export class PlainCommands implements ExpectedAnswers, FastPathReplies {
   readonly #parts: PlainCommandsParts;
   readonly #bytesMax: number;
   /** The encoded replies that are expected. */
@@ -118,11 +122,11 @@ export class PlainCommands implements ExpectedAnswers {
   readonly #states: number[] = [];
   /** Where each reply ends in `#replies`. */
   readonly #ends: number[] = [];
-  /** Where the key of each read is in its chunk. */
+  /** The received bytes with the key of each request, and where the key is in them. */
+  readonly #chunks: (Buffer | undefined)[] = [];
   readonly #keyStarts: number[] = [];
   readonly #keyLengths: number[] = [];
-  /** The chunk with the key of a read, or the receipt of a write. */
-  readonly #origins: (Buffer | WriteReceipt | undefined)[] = [];
+  readonly #writeReceipts: (WriteReceipt | undefined)[] = [];
   #open = 0;
   #openReads = 0;
   /** Large and corrected replies, by number. */
@@ -152,9 +156,20 @@ export class PlainCommands implements ExpectedAnswers {
     return this.#count;
   }
 
-  /** Whether a reply is not final. */
-  get isOpen(): boolean {
-    return this.#open > 0;
+  get nextNumber(): number {
+    return this.#first + this.#count;
+  }
+
+  firstOpenNumber(): number {
+    return this.#first + this.#countLeadingFinal(this.#count);
+  }
+
+  conflictsWith(other: Buffer, effect: Effect): boolean {
+    if (this.#open === 0) return false;
+    otherKey.pointAt(other);
+    return effect === 'read'
+      ? this.#hasRequest(otherKey, OPEN + WRITE, OPEN + WRITE)
+      : this.#hasRequest(otherKey, OPEN, OPEN);
   }
 
   /** Bytes of the replies that are not released. */
@@ -174,6 +189,7 @@ export class PlainCommands implements ExpectedAnswers {
     const found = parser.findPlain(key, value, this.#bytesMax);
     if (found === 'incomplete' || found === 'other') return found;
     if (!session.account.mayAll && !mayRunPlain(session, found, key)) return 'other';
+    if (!this.#parts.allowsFastPath(key)) return 'other';
     const lifeMs = parser.plainLifeMs;
     value.expiresAt = lifeMs === 0 ? 0 : this.#parts.store.wallMs() + lifeMs;
     const before = this.#count;
@@ -221,7 +237,7 @@ export class PlainCommands implements ExpectedAnswers {
   }
 
   expectWritten(receipt: WriteReceipt, _: Dot, context: ByteSpan): number {
-    this.#origins[this.#count] = receipt;
+    this.#writeReceipts[this.#count] = receipt;
     if (this.#command.kind === KV) {
       const writer = this.#kvWriter();
       beginWritten(writer, this.#parts.session.keyspace, context, receipt);
@@ -239,22 +255,29 @@ export class PlainCommands implements ExpectedAnswers {
   correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void {
     const at = answer - this.#first;
     const isWrite = ((this.#states[at] as number) & WRITE) !== 0;
-    if (isWrite) this.#origins[at] = outcome.kind === 'ok' ? outcome.receipt : undefined;
+    if (isWrite) this.#writeReceipts[at] = outcome.kind === 'ok' ? outcome.receipt : undefined;
     this.#setOther(answer, this.#replyOf(outcome, this.#states[at] as number));
     this.#finish(answer);
   }
 
-  /** Moves the final replies at the front to `writer`. */
-  release(writer: RespWriter): void {
-    const states = this.#states;
-    const count = this.#count;
-    let done = 0;
-    while (done < count && ((states[done] as number) & OPEN) === 0) done++;
-    if (done === 0) return;
+  releaseBefore(end: number): boolean {
+    const wanted = end - this.#first;
+    const done = this.#countLeadingFinal(wanted);
+    if (done === 0) return wanted <= 0;
+    const { writer } = this.#parts;
     this.#rememberWrite(done);
     if (this.#others.size + this.#receipts.length > 0) this.#releaseSingly(done, writer);
     else this.#replies.moveTo(writer, this.#ends[done - 1] as number);
     this.#forget(done);
+    return done === wanted;
+  }
+
+  /** Number of final replies at the front, up to `max`. */
+  #countLeadingFinal(max: number): number {
+    const states = this.#states;
+    let done = 0;
+    while (done < max && ((states[done] as number) & OPEN) === 0) done++;
+    return done;
   }
 
   #begin(name: PlainName): boolean {
@@ -270,14 +293,14 @@ export class PlainCommands implements ExpectedAnswers {
     const at = this.#count;
     if (isGet) {
       if (!store.plain.get(session.keyspace, key, this)) return false;
-      this.#origins[at] = key.bytes;
-      this.#keyStarts[at] = key.from;
-      this.#keyLengths[at] = key.length;
     } else {
       // The store may have to read again what it expects, and must not find this value then.
-      if (this.#openReads > 0 && this.#isBeingRead()) return false;
+      if (this.#openReads > 0 && this.#hasRequest(key, OPEN + WRITE, OPEN)) return false;
       if (!store.plain.put(session.keyspace, key, value, this)) return false;
     }
+    this.#chunks[at] = key.bytes;
+    this.#keyStarts[at] = key.from;
+    this.#keyLengths[at] = key.length;
     if (isTimed) {
       server.diagnostics.hotKeys.note(session.keyspace, key.view());
       this.#timed.set(this.#first + at, { chunk: key.bytes, keyStart: key.from, counts, fromMs });
@@ -316,12 +339,12 @@ export class PlainCommands implements ExpectedAnswers {
     return isKv ? readReply(store, session.keyspace, read) : valueReply(read);
   }
 
-  /** Whether the reply to an earlier read of the present key is open. */
-  #isBeingRead(): boolean {
+  /** Whether there is a request for `wanted` whose state has exactly `bits` among `mask`. */
+  #hasRequest(wanted: ByteSpan, mask: number, bits: number): boolean {
     for (let at = 0; at < this.#count; at++) {
-      if (((this.#states[at] as number) & (OPEN + WRITE)) !== OPEN) continue;
-      if (this.#keyLengths[at] !== key.length) continue;
-      if (isKeyAt(this.#origins[at] as Buffer, this.#keyStarts[at] as number)) return true;
+      if (((this.#states[at] as number) & mask) !== bits) continue;
+      if (this.#keyLengths[at] !== wanted.length) continue;
+      if (isKeyAt(wanted, this.#chunks[at] as Buffer, this.#keyStarts[at] as number)) return true;
     }
     return false;
   }
@@ -371,7 +394,7 @@ export class PlainCommands implements ExpectedAnswers {
       leading.answer = -1;
       leading.chunk = NO_CHUNK;
     }
-    if (at === 0) this.#parts.onProgress();
+    if (((this.#states[0] as number) & OPEN) === 0) this.#parts.onProgress();
   }
 
   #countTime(answer: number): void {
@@ -393,7 +416,7 @@ export class PlainCommands implements ExpectedAnswers {
   #rememberWrite(done: number): void {
     for (let at = done - 1; at >= 0; at--) {
       if (((this.#states[at] as number) & WRITE) === 0) continue;
-      const receipt = this.#origins[at] as WriteReceipt | undefined;
+      const receipt = this.#writeReceipts[at];
       if (receipt === undefined) continue;
       this.#parts.session.lastReceipt = receipt;
       return;
@@ -445,12 +468,16 @@ export class PlainCommands implements ExpectedAnswers {
       const from = at + done;
       this.#states[at] = this.#states[from] as number;
       this.#ends[at] = (this.#ends[from] as number) - releasedBytes;
-      this.#origins[at] = this.#origins[from];
+      this.#writeReceipts[at] = this.#writeReceipts[from];
+      this.#chunks[at] = this.#chunks[from];
       this.#keyStarts[at] = this.#keyStarts[from] as number;
       this.#keyLengths[at] = this.#keyLengths[from] as number;
     }
     // An idle connection does not keep the memory of its last chunk.
-    for (let at = left; at < this.#count; at++) this.#origins[at] = undefined;
+    for (let at = left; at < this.#count; at++) {
+      this.#writeReceipts[at] = undefined;
+      this.#chunks[at] = undefined;
+    }
     this.#first += done;
     this.#count = left;
   }
@@ -473,10 +500,10 @@ function nameIn(state: number): { readonly name: PlainName } {
   return isWrite ? NAMES.set : NAMES.get;
 }
 
-/** Whether the present key is at `start`. Keys mostly differ at their ends. */
-function isKeyAt(bytes: Buffer, start: number): boolean {
-  for (let i = key.length - 1; i >= 0; i--) {
-    if (bytes[start + i] !== key.bytes[key.from + i]) return false;
+/** Whether `wanted` is at `start`. Keys mostly differ at their ends. */
+function isKeyAt(wanted: ByteSpan, bytes: Buffer, start: number): boolean {
+  for (let i = wanted.length - 1; i >= 0; i--) {
+    if (bytes[start + i] !== wanted.bytes[wanted.from + i]) return false;
   }
   return true;
 }
