@@ -155,13 +155,9 @@ test('values with a time to live are counted, replaced and expire as ever', asyn
   };
   const expiresAt = node.wallMs() + 60_000;
   const pipeline = new PlainPipeline(node);
-  // All in one slot. Its first value that expires is written with a mark, which is no plain put.
+  // All in one slot, whose first expiring value is written together with a mark.
   const key = (i: number) => `{slot}${i}`;
-  assert.ok(!pipeline.put(LATEST, key(0), 'v', expiresAt));
-  const change = { kind: 'put', value: Buffer.from('v'), expiresAt } as const;
-  const first = { keyspace: LATEST, key: Buffer.from(key(0)), change };
-  await world.settle(Promise.resolve(node.write(first)));
-  for (let i = 1; i < 20; i++) assert.ok(pipeline.put(LATEST, key(i), 'v', expiresAt));
+  for (let i = 0; i < 20; i++) assert.ok(pipeline.put(LATEST, key(i), 'v', expiresAt));
   await world.settle(pipeline.done());
   await world.runFor(100);
   assert.equal(expiring(), 20);

@@ -234,6 +234,29 @@ for (const rule of RULES) {
     assert.ok(plain > all / 2, `${plain} of ${all} successors were plain`);
   });
 
+  test(`rule ${rule.name}: an absent key is succeeded and replaced as its watermark is`, () => {
+    const seen = { successors: 0, replaced: 0, kept: 0 };
+    const property = fc.property(anySteps, anyScale, fc.nat(), (steps, scale, n) => {
+      const { replicas, states } = run(steps, scale, rule);
+      for (const { object, actor, counter } of replicas) {
+        const absent = { context: object.context, siblings: [] };
+        if (absent.context.length === 0 || !before.readAbsent(absent.context)) continue;
+        const dot = { actor, counter: counter + 1 };
+        const bytes = successor(before, putOf(dot, scale.time + 1, NO_VALUE));
+        assert.equal(bytes === undefined, hasSeveralIncarnations(absent, dot));
+        if (bytes) assert.deepEqual(bytes, succeeded(absent, dot, scale.time + 1, NO_VALUE));
+        seen.successors += bytes ? 1 : 0;
+        const theirs = states[n % states.length]!;
+        if (!read(other, encodeObject(theirs))) continue;
+        const isReplaced = isReplacedBy(before, other);
+        if (isReplaced) assert.deepEqual(mergeObjects<Sibling>(absent, theirs), theirs);
+        seen[isReplaced ? 'replaced' : 'kept'] += 1;
+      }
+    });
+    fc.assert(property, { numRuns: 300 });
+    assert.ok(Math.min(...Object.values(seen)) > 20, JSON.stringify(seen));
+  });
+
   test(`rule ${rule.name}: a copy is replaced if mergeObjects returns the other one`, () => {
     let replaced = 0;
     let all = 0;

@@ -29,7 +29,8 @@ import {
   TIME_HIGH_MAX,
   TOMBSTONE,
 } from './object-format.ts';
-import { CLOSED } from './version-vector.ts';
+import { hasEarlierIncarnations } from './pruning.ts';
+import { CLOSED, CUT, type VersionVector } from './version-vector.ts';
 
 /** A longer context needs nodes that crashed often, and its comparison takes time anyway. */
 const ENTRIES_MAX = 16;
@@ -80,6 +81,9 @@ export class PlainObject {
   /** Offset of what is read next. */
   #at = 0;
 
+  /** Holds the bytes of the context after readAbsent(). */
+  #ownBytes: Buffer | undefined;
+
   /** Points `span` at the context, as writeVector() has written it. */
   pointAtContext(span: ByteSpan): void {
     const from = this.from + CONTEXT_FROM;
@@ -102,6 +106,36 @@ export class PlainObject {
     this.hasOrigins = format >= ORIGIN_FORMAT;
     const end = from + length;
     return this.#readContext(end) && this.#readFacts(end) && this.#readValueLength(end);
+  }
+
+  /**
+   * Represents an absent key, which is an object without siblings whose context is the purge
+   * watermark of its slot. The result is valid only as the older argument of writeSuccessor() and
+   * isReplacedBy(). Returns false if the context needs the general code.
+   */
+  readAbsent(context: VersionVector): boolean {
+    if (context.length > ENTRIES_MAX || context[0]?.actor === CUT) return false;
+    this.#ownBytes ??= Buffer.alloc(ENTRIES_FROM + ENTRIES_MAX * ENTRY_BYTES_MAX);
+    this.bytes = this.#ownBytes;
+    this.entryCount = context.length;
+    this.closedEntries = 0;
+    this.hasEarlierIncarnations = hasEarlierIncarnations(context);
+    let at = ENTRIES_FROM;
+    for (let i = 0; i < context.length; i++) {
+      const { actor, counter, isClosed } = context[i]!;
+      this.offsets[i] = at;
+      this.actors[i] = actor;
+      this.counters[i] = counter;
+      if (isClosed) this.closedEntries |= 1 << i;
+      at = writeEntry(this.bytes, at, actor, counter, isClosed ? CLOSED : 0);
+    }
+    this.offsets[context.length] = at;
+    this.from = 0;
+    this.versionEnd = at;
+    this.time = 0;
+    this.dotActor = CUT;
+    this.isCounted = false;
+    return true;
   }
 
   #readContext(end: number): boolean {

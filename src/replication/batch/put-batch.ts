@@ -52,7 +52,10 @@ export interface BatchMeter<Kind> {
 type Stray = ReplicatedWrite | undefined;
 
 /** What PlainCopies.put() has written. It is valid until the next put. */
-export type WrittenCopy = Pick<PlainCopies, 'written' | 'context'>;
+export type WrittenCopy = Pick<
+  PlainCopies,
+  'written' | 'context' | 'durable' | 'hasEarlierIncarnations'
+>;
 
 /** Each is called once. */
 export interface PutListener {
@@ -93,6 +96,10 @@ export class PutBatch implements Question, PendingWrite {
   #sequence = 0;
   /** Undefined before the batch is sent. */
   #durable: Promise<void> | undefined;
+  /** Resolves when the engine has ended the delay of the last put that it may have delayed. */
+  #delayed: Promise<void> | undefined;
+  /** Indexes of the items whose contexts can be shortened if all primaries confirm them. */
+  #closable: Set<number> | undefined;
   /** Members that have confirmed all objects, or all but those of #strays. */
   readonly #confirmed: MemberIndex[] = [];
   /** Members that will not confirm any. */
@@ -149,7 +156,8 @@ export class PutBatch implements Question, PendingWrite {
   }
 
   /** Adds the last item, which the engine has taken with this sequence. */
-  add(sequence: number, { written, context }: WrittenCopy, answers: ExpectedAnswers): void {
+  add(sequence: number, copy: WrittenCopy, answers: ExpectedAnswers): void {
+    const { written, context } = copy;
     const { actor, counter, valueLength } = written;
     if (this.#numbers.length === 0) {
       this.#firstSequence = sequence;
@@ -157,6 +165,8 @@ export class PutBatch implements Question, PendingWrite {
       this.#parts.openPuts.add(this);
     }
     this.#sequence = sequence;
+    if (copy.durable !== undefined) this.#delayed = copy.durable;
+    if (copy.hasEarlierIncarnations) (this.#closable ??= new Set()).add(this.#numbers.length);
     this.#uncounted += 1;
     this.#valueBytes += valueLength;
     this.#answers.push(answers);
@@ -199,7 +209,10 @@ export class PutBatch implements Question, PendingWrite {
   onAnswer(member: MemberIndex, answer: Answer): void {
     if (answer.kind === 'stored-many') {
       const { replica } = this.#parts.context;
-      for (const { context } of answer.others) replica.learnContext(context);
+      for (const { context, index } of answer.others) {
+        replica.learnContext(context);
+        this.#closable?.delete(index);
+      }
       if (!this.#isDecided) this.#stray(answer.others.map(({ index }) => index));
       const contexts = new Map(answer.others.map(({ index, context }) => [index, context]));
       for (const [index, write] of this.#strays ?? []) {
@@ -251,6 +264,8 @@ export class PutBatch implements Question, PendingWrite {
       this.#parts.coordinator.ownDisk.add(this);
     if (!quorum.isComplete()) return;
     this.#growingReceipt.settle();
+    // A write of its own shortens its context when it has been confirmed everywhere.
+    if (this.#closable !== undefined && quorum.isEverywhere()) this.#stray(this.#closable);
     this.items.release();
   }
 
@@ -363,7 +378,9 @@ export class PutBatch implements Question, PendingWrite {
   /** Resolves when the puts that were added so far are as durable as the keyspace requires. */
   #whenDurable(): Promise<void> {
     const { replica } = this.#parts.context;
-    return Promise.resolve(replica.whenKept(this.#terms.keyspace, { sequence: this.#sequence }));
+    const kept = replica.whenKept(this.#terms.keyspace, { sequence: this.#sequence });
+    if (this.#delayed === undefined) return Promise.resolve(kept);
+    return Promise.all([kept, this.#delayed]).then(() => undefined);
   }
 
   async #correctWith(index: number, outcome: Promise<WriteOutcome>): Promise<void> {

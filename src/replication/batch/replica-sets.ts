@@ -91,11 +91,10 @@ export class ReplicaSets {
     const r = usualRequirement(keyspace, 'R', home);
     const w = usualRequirement(keyspace, 'W', home);
     const isMerged = keyspace.merge !== undefined;
-    const hasLife = keyspace.ttlMs !== 0;
     return {
       keyspace,
       r: r?.length === 1 && !isMerged ? r[0]?.needed : undefined,
-      w: hasLife ? undefined : w,
+      w,
       ownReceipt: new ReadReceipt(view, keyspace),
       sets: [undefined, undefined],
       setOfSlot: new Uint16Array(SLOT_COUNT),

@@ -94,6 +94,8 @@ export class TurnBatches implements PlainRequests {
   ): boolean {
     const rules = this.#sets.rulesOf(keyspace);
     if (rules.w === undefined || this.#context.admission.isFull('write')) return false;
+    const { ttlMs } = rules.keyspace;
+    if (ttlMs !== 0 && value.expiresAt === 0) value.expiresAt = this.#context.view.wallMs() + ttlMs;
     const key = this.#locate(keyspace, span);
     if (rules.keyspace.isLinearizable)
       return this.#noted(this.#linearizable.put(rules, key, value, answers));

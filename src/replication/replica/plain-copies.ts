@@ -1,8 +1,9 @@
-// Reads and writes the copies of this node for plain requests (batch/turn-batches.ts), as bytes and
-// without an object for a key. It takes the usual copies, which have one sibling. For all others it
-// says so, and Replica does the work.
+// Reads and writes the copies of this node for fast-path requests (batch/turn-batches.ts), as bytes
+// and without an object for a key. It handles the usual copies, which have one sibling, and absent
+// keys. A put over any other copy that is in memory is decoded and applied by Replica, and still
+// joins its batch.
 
-import { ByteSpan } from '../../base/bytes.ts';
+import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import {
@@ -12,9 +13,10 @@ import {
   successorBytesMax,
   writeSuccessor,
 } from '../../causality/plain-object.ts';
+import { hasEarlierIncarnations } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
-import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
+import { EMPTY_VECTOR, writeVector } from '../../causality/version-vector.ts';
+import { ChangeView, type Growth, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { BatchItems } from '../protocol/batch-items.ts';
 import { DigestSum } from '../protocol/hash-tree.ts';
@@ -31,6 +33,10 @@ export class PlainCopies implements FoundCopy {
   readonly value = new ByteSpan();
   /** After put(), the context that it has written. */
   readonly context = new ByteSpan();
+  /** After put(), whether that context has several incarnations of a node (pruning.ts). */
+  hasEarlierIncarnations = false;
+  /** After put(), what the write must await besides its sequence: the engine may delay writes. */
+  durable: Promise<void> | undefined;
   /** Sequence of that copy; 0 if there is none. */
   sequence = 0;
   readonly #context: ReplicaContext;
@@ -38,6 +44,7 @@ export class PlainCopies implements FoundCopy {
   readonly #digest = new DigestSum();
   readonly #found = new StoredSpan();
   readonly #incoming = new PlainObject();
+  readonly #watermark = new PlainObject();
   readonly #change = new ChangeView();
   /** The last put, with its dot. */
   readonly written: PlainPut = {
@@ -102,22 +109,39 @@ export class PlainCopies implements FoundCopy {
     time?: HybridTime,
   ): number {
     const { actor } = this.#context;
-    const replica = this.#replica;
-    if (actor.isStale || !replica.isFree(key)) return 0;
-    const before = this.#plainCopyOf(key);
-    if (before === null) return 0;
-    if (time !== undefined && before !== undefined && before.time >= time) return 0;
+    if (actor.isStale || !this.#replica.isFree(key)) return 0;
     const put = this.written;
-    put.actor = actor.current;
-    put.counter = actor.nextCounter();
-    put.time = time ?? replica.nextTime();
     put.expiresAt = value.expiresAt;
     put.value = value.bytes;
     put.valueFrom = value.from;
     put.valueLength = value.length;
+    this.durable = undefined;
+    this.hasEarlierIncarnations = false;
+    const sequence = this.#putEncoded(keyspace, key, items, time);
+    return sequence > 0 || time !== undefined ? sequence : this.#putDecoded(keyspace, key, items);
+  }
+
+  #putEncoded(
+    keyspace: Keyspace,
+    key: KeySpan,
+    items: BatchItems,
+    time: HybridTime | undefined,
+  ): number {
+    const { actor } = this.#context;
+    const before = this.#plainCopyOf(key);
+    if (before === null) return 0;
+    if (time !== undefined && before !== undefined) {
+      // A watermark has no time with which the leader could compare its own.
+      if (before === this.#watermark || before.time >= time) return 0;
+    }
+    const put = this.written;
+    put.actor = actor.current;
+    put.counter = actor.last.counter + 1;
+    put.time = time ?? this.#replica.nextTime();
     const at = items.begin(key, successorBytesMax(before, put));
     const end = writeSuccessor(items.buffer, at, before, put);
     if (end === 0 || end - at > keyspace.limits.objectBytesMax) return 0;
+    actor.nextCounter();
     const after = this.#incoming;
     after.read(items.buffer, at, end - at);
     const sequence = this.#store(key, before, after);
@@ -128,6 +152,38 @@ export class PlainCopies implements FoundCopy {
   }
 
   /**
+   * The general form of #putEncoded(): for counters, siblings, contexts with several incarnations
+   * of a node, and an engine that must seal a memtable or delay the write.
+   */
+  #putDecoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
+    const { engine } = this.#context;
+    const found = this.#found;
+    const peeked = engine.peek(key, found);
+    if (peeked === 'on-disk') return 0;
+    const stored =
+      peeked === 'found'
+        ? { value: Buffer.from(found.view()), sequence: found.sequence }
+        : undefined;
+    const put = this.written;
+    const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+    const value = put.value.subarray(put.valueFrom, put.valueFrom + put.valueLength);
+    const change = { kind: 'put', value, expiresAt: put.expiresAt } as const;
+    const minted = this.#replica.tryPut(keyspace, at, change, stored);
+    if (minted === undefined) return 0;
+    const { context, dot, durable, object } = minted;
+    const start = items.begin(key, object.length);
+    items.end(start, start + object.copy(items.buffer, start));
+    put.actor = dot.actor;
+    put.counter = dot.counter;
+    const encodedContext = new ByteWriter(64);
+    writeVector(encodedContext, context);
+    this.context.pointAt(encodedContext.view());
+    this.durable = durable;
+    this.hasEarlierIncarnations = hasEarlierIncarnations(context);
+    return engine.lastSequence();
+  }
+
+  /**
    * Merges an object of another node into the copy. Returns the sequence of the write if the copy
    * is that object from now on, or 0 if Replica.merge() must do it; then nothing has changed.
    */
@@ -135,8 +191,7 @@ export class PlainCopies implements FoundCopy {
     const replica = this.#replica;
     const incoming = this.#incoming;
     if (!incoming.read(object.bytes, object.from, object.length)) return 0;
-    if (incoming.isTombstone || !replica.isFree(key)) return 0;
-    if (!this.#context.actor.knowsAllOf(incoming)) return 0;
+    if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
     if (before === null || (before !== undefined && !isReplacedBy(before, incoming))) return 0;
     replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
@@ -160,23 +215,30 @@ export class PlainCopies implements FoundCopy {
     return this.sequence;
   }
 
-  /** Undefined if nothing is known of the key; null if the copy, or its absence, is unusual. */
+  /**
+   * The copy, or `#watermark` for an absent key of a slot that has been purged. Undefined if
+   * nothing is known of the key; null if the copy is on the disk or unusual.
+   */
   #plainCopyOf(key: KeySpan): PlainObject | undefined | null {
     const peeked = this.peek(key);
-    if (peeked === 'absent') {
-      return this.#context.watermarks.objectAt(key) === EMPTY_OBJECT ? undefined : null;
-    }
-    return peeked === 'found' ? this.copy : null;
+    if (peeked !== 'absent') return peeked === 'found' ? this.copy : null;
+    const absent = this.#context.watermarks.objectAt(key);
+    if (absent === EMPTY_OBJECT) return undefined;
+    return this.#watermark.readAbsent(absent.context) ? this.#watermark : null;
   }
 
-  #store(key: KeySpan, before: PlainObject | undefined, after: PlainObject): number {
+  /** `known` is the result of #plainCopyOf(). */
+  #store(key: KeySpan, known: PlainObject | undefined, after: PlainObject): number {
     const { dead } = this.#context;
-    const { expiresAt } = after;
-    // The first value of a slot that expires is written together with a mark, by Replica.
-    if (expiresAt !== 0 && (dead.isPast(expiresAt) || dead.missingMark(key).length > 0)) return 0;
+    const before = known === this.#watermark ? undefined : known;
+    const { expiresAt, isTombstone } = after;
+    const dies = isTombstone || expiresAt !== 0;
+    // The first dead or expiring object of a slot is written together with a mark, by Replica.
+    if (dies && dead.missingMark(key).length > 0) return 0;
     const change = this.#change;
     change.kind = VALUE;
-    change.growth = before === undefined || before.isTombstone ? 1 : 0;
+    const wasLive = before !== undefined && !before.isTombstone;
+    change.growth = (Number(!isTombstone) - Number(wasLive)) as Growth;
     change.key.keyspace = key.keyspace;
     change.key.slot = key.slot;
     change.key.pointAt(key.bytes, key.from, key.length);
@@ -190,8 +252,8 @@ export class PlainCopies implements FoundCopy {
     const sequence = this.#context.engine.put(change, this.#replica.time);
     if (sequence === 0) return 0;
     this.#replica.noteWritten(key, after);
-    if (expiresAt !== 0) dead.note(key, expiresAt);
-    if (expiresAt !== 0 || (before !== undefined && before.expiresAt !== 0)) {
+    if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
+    if (dies || (before !== undefined && before.expiresAt !== 0)) {
       this.#context.expiring.note(key, versionOf(before), versionOf(after));
     }
     return sequence;

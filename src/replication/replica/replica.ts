@@ -242,6 +242,26 @@ export class Replica {
   }
 
   /**
+   * Applies a blind put synchronously over `stored`, which the caller has just read while the key
+   * was free. Undefined if nothing was written; write() then waits or reports the reason.
+   */
+  tryPut(
+    keyspace: Keyspace,
+    at: KeyAt,
+    change: Extract<WriteRequest['change'], { kind: 'put' }>,
+    stored: Stored | undefined,
+  ): Minted | undefined {
+    try {
+      const request = { keyspace: at.keyspace, key: at.key, change };
+      const minted = this.#mint(keyspace, at, request, stored, NO_HINTS, {});
+      return minted?.kind === 'minted' ? minted : undefined;
+    } catch (error) {
+      if (error instanceof KvorumError) return undefined;
+      throw error;
+    }
+  }
+
+  /**
    * Applies writes of different keys of one slot, all of them or none: if a condition fails,
    * nothing is written. Undefined if this actor must be replaced first. Otherwise as write().
    */
