@@ -11,7 +11,13 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { PEER_OFFSET } from '../src/cli/config/member-list.ts';
 import { freePorts } from '../test/free-ports.ts';
-import type { KeyClient } from './load/client-loop.ts';
+
+/** The operations that both etcd and Kvorum offer. The methods reject if the request fails. */
+export interface KeyClient {
+  set(key: string, value: string): Promise<unknown>;
+  get(key: string): Promise<string | undefined>;
+  increment(key: string): Promise<unknown>;
+}
 
 const MEMBERS = 3;
 const READY_MS_MAX = 60_000;

@@ -24,6 +24,8 @@ export interface Section {
   readonly lines: readonly string[];
   /** Text or picture before the tables. */
   readonly preface?: string;
+  /** Whether `lines` are Markdown; by default they are preformatted text. */
+  readonly isMarkdown?: boolean;
 }
 
 /** Notes the load of the machine at the start of a run, and writes it with the figures. */
@@ -32,10 +34,10 @@ export class FiguresPage {
 
   write(section: Section): void {
     const page = readFileSync(PAGE, 'utf8');
-    writeFileSync(PAGE, withSection(page, section.name, this.#textOf(section)));
+    writeFileSync(PAGE, withSection(page, section.name, this.format(section)));
   }
 
-  #textOf({ title, command, lines, preface }: Section): string {
+  format({ title, command, lines, preface, isMarkdown }: Section): string {
     const load = `load average ${this.#loadBefore} before, ${loadNow()} after`;
     const isBusy = Number(this.#loadBefore) > availableParallelism();
     return [
@@ -46,9 +48,7 @@ export class FiguresPage {
       ...(isBusy ? [BUSY] : []),
       '',
       ...(preface === undefined ? [] : [preface, '']),
-      '```',
-      ...lines.map((line) => line.trimEnd()),
-      '```',
+      ...(isMarkdown ? lines : ['```', ...lines.map((line) => line.trimEnd()), '```']),
     ].join('\n');
   }
 }

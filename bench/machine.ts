@@ -21,6 +21,8 @@ export function loadNow(): string {
 }
 
 function ownVersion(): string {
+  const program = process.env.KVORUM_BENCH_PROGRAM;
+  if (program !== undefined) return `from ${program}`;
   const page = readFileSync(new URL('../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(page) as { version: string };
   try {

@@ -1,105 +1,141 @@
-// npm run bench: measures Kvorum and its rivals in the same run on the same machine.
+// npm run bench: measures Kvorum and comparable systems in the same run on the same machine.
 //
-//   npm run bench -- --help                    the parts
-//   npm run bench                              all that take minutes at most
-//   npm run bench -- ring                      one part
-//   npm run bench -- engine --keys 10000000    a part with its options; its --help lists them
-//   npm run bench -- growth                    longer parts run only when they are named
+//   npm run bench -- --help                    lists the benchmarks
+//   npm run bench                              runs the standard set
+//   npm run bench -- commands --only set16     runs one benchmark; its --help lists its options
 //
-// Absolute figures change with the load of the machine. Quote the ratios.
+// Absolute figures depend on the machine and its load, so ratios within a run are more reliable.
 
-import './built-program.ts';
+import './measured-program.ts';
 import { parseArgs } from 'node:util';
-import { messageOf } from '../src/base/errors.ts';
+import { KvorumError, messageOf } from '../src/base/errors.ts';
 import { run as antiEntropy } from './anti-entropy.ts';
+import { aging } from './cluster/aging.ts';
+import { applications } from './cluster/applications.ts';
+import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-run.ts';
+import { commands } from './cluster/commands.ts';
+import { expiry } from './cluster/expiry.ts';
+import { nodeDown } from './cluster/node-down.ts';
+import { soak } from './cluster/soak.ts';
 import { run as engine } from './engine/engine.ts';
 import { run as growth } from './engine/growth.ts';
+import { run as etcd } from './etcd.ts';
 import { run as filters } from './filters.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
+import { args } from './measured-program.ts';
 import { run as outage } from './outage.ts';
 import { run as overload } from './overload.ts';
 import { run as profile } from './profile.ts';
 import { run as rebuild } from './rebuild.ts';
-import { run as redis } from './redis.ts';
 import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
 import { run as scale } from './scale.ts';
 import { run as slow } from './slow.ts';
+import { UsageError } from './usage-error.ts';
 import { run as versions } from './versions.ts';
 
-interface Part {
-  readonly about: string;
+interface Benchmark {
+  readonly summary: string;
   run(print: (line: string) => void, options: readonly string[]): Promise<void>;
-  /** Runs only when it is named. */
-  readonly isLong?: boolean;
-  /** The options of a part that has no help of its own; empty if it takes none. */
-  readonly options?: string;
+  /** The options of a benchmark that has no help text of its own; empty if it accepts none. */
+  readonly usage?: string;
 }
 
-const PARTS: Readonly<Record<string, Part>> = {
-  ring: { run: ring, about: 'how even the planned rings are', options: '' },
-  engine: { run: engine, about: 'the storage engine beside LevelDB, LMDB and RocksDB' },
-  redis: { run: redis, about: 'SET and GET beside redis-server and etcd; --quick: in a minute' },
-  profile: { run: profile, about: 'where the processor time of a request goes' },
-  idle: { run: idle, about: 'processor time of three nodes without clients' },
-  filters: { run: filters, about: 'filters for tables', options: '' },
-  versions: { run: versions, about: 'what versions and contexts cost', options: '[--write]' },
-  'anti-entropy': {
-    run: antiEntropy,
-    about: 'what it costs to compare and level replicas',
-    options: '[--keys 1000000] [--write]',
-  },
-  gossip: { run: gossip, about: 'how soon a dead node is noticed', isLong: true },
-  growth: { run: growth, about: 'cost over the number of keys', isLong: true },
-  restart: { run: restart, about: 'from kill -9 to the first answer', isLong: true },
-  slow: { run: slow, about: 'what clients notice of a slow node', isLong: true },
-  outage: { run: outage, about: 'what clients notice of a dead node', isLong: true },
-  rebuild: { run: rebuild, about: 'a node joins, or loses its disk, under load', isLong: true },
-  scale: { run: scale, about: 'traffic doubles, and the cluster grows', isLong: true },
-  overload: { run: overload, about: 'more requests than nodes can serve', isLong: true },
+/** These benchmarks run when none is named. */
+const STANDARD: Readonly<Record<string, Benchmark>> = {
+  applications: onCluster(applications, 'YCSB, a session store and a cache, beside Valkey'),
+  commands: onCluster(commands, 'single commands on 3 and 6 nodes, beside Valkey'),
+  aging: onCluster(aging, 'SET on a new cluster, a used cluster, and with more keys'),
+  'node-down': onCluster(nodeDown, 'SET and GET with one of six nodes down'),
+  expiry: onCluster(expiry, 'disk usage after values have expired, with one node down'),
 };
 
-const args = process.argv.slice(2);
-const firstOption = args.findIndex((arg) => arg.startsWith('-'));
-const asked = firstOption < 0 ? args : args.slice(0, firstOption);
-const options = firstOption < 0 ? [] : args.slice(firstOption);
-const usual = Object.keys(PARTS).filter((name) => !PARTS[name]?.isLong);
+const OTHERS: Readonly<Record<string, Benchmark>> = {
+  soak: onCluster(soak, 'the session store for 30 minutes at half its peak rate'),
+  etcd: { run: etcd, summary: 'a linearizable keyspace beside etcd' },
+  profile: { run: profile, summary: 'the CPU time of a request by subsystem' },
+  idle: { run: idle, summary: 'the CPU time of three nodes without clients' },
+  overload: { run: overload, summary: 'goodput and latency beyond the peak rate' },
+  slow: { run: slow, summary: 'client latency while one node is slow' },
+  outage: { run: outage, summary: 'client latency while a node is killed and returns' },
+  rebuild: { run: rebuild, summary: 'a node joins, or loses its disk, under load' },
+  scale: { run: scale, summary: 'autoscaling after the traffic doubles' },
+  restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
+  engine: { run: engine, summary: 'the storage engine beside LevelDB, LMDB and RocksDB' },
+  growth: { run: growth, summary: 'the cost of storage operations by number of keys' },
+  filters: { run: filters, summary: 'membership filters for tables', usage: '' },
+  versions: { run: versions, summary: 'the cost of versions and contexts', usage: '[--write]' },
+  'anti-entropy': {
+    run: antiEntropy,
+    summary: 'the cost of comparing and repairing replicas',
+    usage: '[--keys 1000000] [--write]',
+  },
+  gossip: { run: gossip, summary: 'failure detection time by cluster size' },
+  ring: { run: ring, summary: 'the balance of planned rings', usage: '' },
+};
 
-const stranger = asked.find((name) => PARTS[name] === undefined);
-if (stranger !== undefined || (asked.length === 0 && options.length > 0)) {
-  const isHelp = asked.length === 0 && options[0] === '--help';
-  if (stranger !== undefined) console.error(`there is no bench "${stranger}"`);
-  (isHelp ? console.log : console.error)(help());
-  process.exitCode = isHelp ? 0 : 2;
+const BENCHMARKS = new Map(Object.entries({ ...STANDARD, ...OTHERS }));
+
+const firstOption = args.findIndex((arg) => arg.startsWith('-'));
+const names = firstOption < 0 ? args : args.slice(0, firstOption);
+const options = firstOption < 0 ? [] : args.slice(firstOption);
+
+const unknown = names.find((name) => !BENCHMARKS.has(name));
+if (unknown !== undefined) {
+  console.error(`there is no benchmark "${unknown}"\n${help()}`);
+  process.exitCode = 2;
+} else if (names.length === 0 && options.includes('--help')) {
+  console.log(help());
 } else {
-  for (const name of asked.length > 0 ? asked : usual) {
-    console.log(`\n── ${name}`);
-    await runPart(name, PARTS[name] as Part);
+  // The exit handlers stop the servers; they do not run if a signal terminates the process.
+  process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));
+  for (const name of names.length > 0 ? names : Object.keys(STANDARD)) {
+    await runBenchmark(name, BENCHMARKS.get(name) as Benchmark);
+    console.log();
   }
 }
 
-async function runPart(name: string, part: Part): Promise<void> {
+function onCluster(benchmark: ClusterBenchmark, summary: string): Benchmark {
+  return { summary, run: (print, options) => runClusterBenchmark(benchmark, print, options) };
+}
+
+/** Reports a failure and returns, so that the remaining benchmarks still run. */
+async function runBenchmark(name: string, benchmark: Benchmark): Promise<void> {
   const command = `npm run bench -- ${name}`;
-  if (part.options !== undefined && options.includes('--help')) {
-    console.log(`${command} ${part.options}`.trimEnd());
+  if (benchmark.usage !== undefined && options.includes('--help')) {
+    console.log(`${command} ${benchmark.usage}`.trimEnd());
     return;
   }
   try {
-    if (part.options === '') parseArgs({ args: options });
-    await part.run(console.log, options);
+    if (benchmark.usage === '') parseArgs({ args: options });
+    await benchmark.run(console.log, options);
   } catch (error) {
-    const { code } = Object(error) as { readonly code?: unknown };
-    if (!String(code).startsWith('ERR_PARSE_ARGS_')) throw error;
-    console.error(`${messageOf(error)}\n${command} --help lists the options`);
-    process.exitCode = 2;
+    const isUsage = isUsageError(error);
+    if (isUsage) console.error(`${messageOf(error)}\n${command} --help lists the options`);
+    else console.error(`${name} failed:`, error);
+    process.exitCode = isUsage ? 2 : 1;
   }
 }
 
+function isUsageError(error: unknown): boolean {
+  if (error instanceof KvorumError) return error.code === 'BAD_OPTION';
+  const { code } = Object(error) as { readonly code?: unknown };
+  return error instanceof UsageError || String(code).startsWith('ERR_PARSE_ARGS_');
+}
+
 function help(): string {
-  const parts = Object.entries(PARTS).map(([name, { about, isLong }]) => {
-    return `  ${name.padEnd(14)}${about}${isLong ? ' (takes long: runs only when named)' : ''}`;
-  });
-  const usage = 'npm run bench -- PART [options]; PART --help lists its options';
-  return [usage, ...parts].join('\n');
+  const list = (benchmarks: typeof STANDARD) => {
+    return Object.entries(benchmarks).map(
+      ([name, { summary }]) => `  ${name.padEnd(14)}${summary}`,
+    );
+  };
+  return [
+    'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
+    '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
+    '\nThe standard set, which runs when no benchmark is named:',
+    ...list(STANDARD),
+    '\nOther benchmarks:',
+    ...list(OTHERS),
+  ].join('\n');
 }

@@ -13,7 +13,7 @@ import { type RunningCluster, type RunningNode, startCluster } from '../test/clu
 import { metricsOf } from '../test/node-metrics.ts';
 import { until } from '../test/until.ts';
 import { FiguresPage } from './figures-page.ts';
-import { fillKeys, type LoadResult, runLoad } from './load/open-loop.ts';
+import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
 import { loadNow, machineLine } from './machine.ts';
 
 const HELP = `npm run bench -- outage

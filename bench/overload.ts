@@ -19,8 +19,8 @@ import { parseArgs } from 'node:util';
 import { type NodeSite, type RunningCluster, startCluster } from '../test/cluster-fixture.ts';
 import { metricsOf } from '../test/node-metrics.ts';
 import { FiguresPage } from './figures-page.ts';
+import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
 import type { LoadFigures } from './load/load-figures.ts';
-import { fillKeys, type LoadResult, runLoad } from './load/open-loop.ts';
 import { loadNow, machineLine } from './machine.ts';
 
 const HELP = `npm run bench -- overload

@@ -13,10 +13,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { showProgress } from '../bin/progress.js';
 import { startCluster } from '../test/cluster-fixture.ts';
+import { uniformReads, uniformWrites } from './cluster/commands.ts';
 import { runTimed } from './figures-page.ts';
-import { runLoop } from './load/closed-loop.ts';
-import { type Command, keyBatches } from './load/key-batches.ts';
+import { runClosedLoop } from './load/closed-loop.ts';
 import { threadMs } from './load/processor-time.ts';
+import { Records } from './workloads/records.ts';
 
 const HELP = `npm run bench -- profile
   --seconds 5        of each load
@@ -27,7 +28,7 @@ const KEYS = 20_000;
 /** Until the compilers are done with most of the code, and all keys are written. */
 const WARM_UP_SECONDS = 6;
 
-const LOADS: readonly { readonly command: Command; readonly pipeline: number }[] = [
+const LOADS: readonly { readonly command: 'SET' | 'GET'; readonly pipeline: number }[] = [
   { command: 'SET', pipeline: 1 },
   { command: 'SET', pipeline: 16 },
   { command: 'GET', pipeline: 1 },
@@ -100,15 +101,17 @@ async function profiled(
   );
   try {
     const pids = cluster.nodes.map(({ pid }) => pid as number);
-    const ports = [cluster.nodes[0]?.port as number];
-    const plan = { ports, connections: CONNECTIONS, seconds };
-    const writes = keyBatches({ command: 'SET', pipeline: 16, keys: KEYS });
-    await runLoop({ ...plan, batches: writes, seconds: WARM_UP_SECONDS });
-    const batches = keyBatches({ ...load, keys: KEYS });
-    await runLoop({ ...plan, batches, seconds: WARM_UP_SECONDS });
+    const endpoint = { ports: [cluster.nodes[0]?.port as number] };
+    const records = new Records('key:', { count: KEYS, valueBytes: 100 });
+    await records.load(endpoint);
+    const workload = (load.command === 'SET' ? uniformWrites : uniformReads)(records);
+    const options = { connections: CONNECTIONS, pipeline: load.pipeline, seconds };
+    await runClosedLoop(endpoint, workload, { ...options, seconds: WARM_UP_SECONDS });
     const before = threadMs(pids);
     const fromUs = nowUs();
-    const { done } = await runLoop({ ...plan, batches });
+    const { done, wrong, lastWrongReply } = (await runClosedLoop(endpoint, workload, options))
+      .figures;
+    if (wrong > 0) throw new Error(lastWrongReply);
     const untilUs = nowUs();
     const after = threadMs(pids);
     const usOf = (part: keyof typeof after) => (1_000 * (after[part] - before[part])) / done;

@@ -14,7 +14,7 @@ import { BulkLoad } from '../test/bulk-load.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
 import { metricsOf } from '../test/node-metrics.ts';
 import { FiguresPage } from './figures-page.ts';
-import { fillKeys, runLoad } from './load/open-loop.ts';
+import { fillKeys, runLoad } from './load/background-load.ts';
 import { loadNow, machineLine } from './machine.ts';
 
 const HELP = `npm run bench -- rebuild

@@ -15,7 +15,7 @@ import { BulkKeys } from '../test/bulk-keys.ts';
 import { BulkLoad } from '../test/bulk-load.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
 import { FiguresPage } from './figures-page.ts';
-import { fillKeys, runLoad } from './load/open-loop.ts';
+import { fillKeys, runLoad } from './load/background-load.ts';
 import { loadNow, machineLine } from './machine.ts';
 
 const HELP = `npm run bench -- scale

@@ -11,8 +11,8 @@
 import { parseArgs } from 'node:util';
 import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
 import { metricsOf } from '../test/node-metrics.ts';
+import { fillKeys, type LoadKind, type LoadResult, runLoad } from './load/background-load.ts';
 import type { LoadFigures } from './load/load-figures.ts';
-import { fillKeys, type LoadKind, type LoadResult, runLoad } from './load/open-loop.ts';
 import { loadNow, machineLine } from './machine.ts';
 
 const HELP = `npm run bench -- slow

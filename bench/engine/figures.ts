@@ -3,6 +3,7 @@
 import { spawn } from 'node:child_process';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
+import { median } from '../median.ts';
 import type { Measured } from './meter.ts';
 import type { TrialOptions } from './trial-options.ts';
 
@@ -43,7 +44,7 @@ export class Figures {
   /** Median of the rounds; NaN if the engine does not support the phase. */
   median(engine: string, phase: string, of: (measured: Measured) => number | undefined): number {
     const each = (this.#byEngine.get(engine)?.get(phase) ?? []).map(of);
-    return middle(each.filter((value) => value !== undefined));
+    return median(each.filter((value) => value !== undefined));
   }
 
   /** Maximum of the rounds; -Infinity if the engine does not support the phase. */
@@ -61,11 +62,4 @@ export class Figures {
     });
     return Math.max(...ratios);
   }
-}
-
-/** The median; NaN if there are no values. Of two rounds it is neither the better nor the worse. */
-export function middle(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  const [below, above] = [(sorted.length - 1) >> 1, sorted.length >> 1];
-  return ((sorted[below] ?? Number.NaN) + (sorted[above] ?? Number.NaN)) / 2;
 }

@@ -1,8 +1,8 @@
 // Formats the tables of `npm run bench -- engine`. Ratios are to the best rival, and shown with our
 // target and the spread that the machine causes.
 
+import { median } from '../median.ts';
 import type { Figures } from './figures.ts';
-import { middle } from './figures.ts';
 import { LARGE_IN_FLIGHT, LARGE_KEYS } from './large-values.ts';
 import type { Measured } from './meter.ts';
 import { ENTRY_BYTES } from './workload.ts';
@@ -77,8 +77,8 @@ function synced(figures: Figures): string[] {
       const writers = Number(row.split(' ')[1]);
       const raw = figures.ofPhase(`fdatasync of ${writers}`).map(({ perSecond }) => perSecond);
       const each = figures.engines.map((name) => rateOf(figures, name, row));
-      const share = rateOf(figures, OURS, row) / (writers * middle(raw));
-      const title = `${row.slice('synced, '.length)}; ${(1000 / middle(raw)).toFixed(2)} ms`;
+      const share = rateOf(figures, OURS, row) / (writers * median(raw));
+      const title = `${row.slice('synced, '.length)}; ${(1000 / median(raw)).toFixed(2)} ms`;
       const ratios = [ratioToBest(figures, each), share.toFixed(2), `≥ ${SYNCED_SHARE_TARGET}`];
       return line(title, [...each.map(thousands), ...ratios, spread(figures, row)]);
     }),

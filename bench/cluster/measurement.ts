@@ -1,0 +1,75 @@
+// The result of one workload on one system over several rounds, and its columns in a table.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type ClosedLoopOptions, runClosedLoop } from '../load/closed-loop.ts';
+import { LoadFigures } from '../load/load-figures.ts';
+import type { Workload } from '../load/request.ts';
+import { median } from '../median.ts';
+import { fixed } from './markdown.ts';
+import type { System } from './systems.ts';
+
+export const COLUMNS = ['ops/s', '±', 'p50 ms', 'p99 ms', 'server µs', 'client µs', 'errors'];
+
+/** A system is idle when its servers together use less than this share of a core. */
+const IDLE_CORES = 0.25;
+const IDLE_POLL_MS = 100;
+/** The maximum wait for background work after a round, as a share of the round's duration. */
+const SETTLE_SHARE_MAX = 0.25;
+
+export class Measurement {
+  readonly system: System;
+  /** The sum over all rounds. */
+  figures = new LoadFigures();
+  readonly #rates: number[] = [];
+  #serverMs = 0;
+  #clientMs = 0;
+
+  constructor(system: System) {
+    this.system = system;
+  }
+
+  /** The median of the rounds, in successful operations per second. */
+  get rate(): number {
+    return median(this.#rates);
+  }
+
+  /** The cells for COLUMNS. */
+  get cells(): string[] {
+    const { figures } = this;
+    const halfRange = (Math.max(...this.#rates) - Math.min(...this.#rates)) / 2;
+    return [
+      fixed(this.rate),
+      this.#rates.length > 1 ? `${fixed((100 * halfRange) / this.rate)} %` : '–',
+      fixed(figures.quantileMs(0.5), 1),
+      fixed(figures.quantileMs(0.99), 1),
+      fixed((1_000 * this.#serverMs) / figures.done, 1),
+      fixed((1_000 * this.#clientMs) / figures.done, 1),
+      fixed(figures.failed + figures.wrong),
+    ];
+  }
+
+  /**
+   * Runs one round, and then briefly lets background work finish. That work counts as this system's
+   * CPU time, and would otherwise slow the system that is measured next.
+   */
+  async addRound(workload: Workload, options: ClosedLoopOptions): Promise<void> {
+    const { system } = this;
+    const serverBeforeMs = system.cpuMs();
+    const clientBefore = process.cpuUsage();
+    const { figures, seconds } = await runClosedLoop(system, workload, options);
+    const client = process.cpuUsage(clientBefore);
+    await waitUntilIdle(system, 1_000 * seconds * SETTLE_SHARE_MAX);
+    this.#clientMs += (client.user + client.system) / 1_000;
+    this.#serverMs += system.cpuMs() - serverBeforeMs;
+    this.#rates.push(figures.done / seconds);
+    this.figures = this.figures.plus(figures);
+  }
+}
+
+async function waitUntilIdle(system: System, timeoutMs: number): Promise<void> {
+  for (let waitedMs = 0; waitedMs < timeoutMs; waitedMs += IDLE_POLL_MS) {
+    const beforeMs = system.cpuMs();
+    await sleep(IDLE_POLL_MS);
+    if (!(system.cpuMs() - beforeMs > IDLE_CORES * IDLE_POLL_MS)) return;
+  }
+}

@@ -1,0 +1,110 @@
+// The command-line options of the cluster benchmarks. They share one parser, so that one command
+// can run several benchmarks; each benchmark declares the options that it uses and their defaults.
+
+import { parseArgs } from 'node:util';
+import { byteSize } from '../../src/cli/config/node-setting.ts';
+import { UsageError } from '../usage-error.ts';
+
+const DESCRIPTIONS = {
+  only: 'the workloads to run',
+  systems: 'Kvorum clusters by their number of nodes, and valkey',
+  nodes: 'the number of nodes',
+  keys: 'the number of keys',
+  'more-keys': 'the number of keys that are added before the last measurement',
+  'value-bytes': 'the size of a value',
+  memory: 'the --memory of each node, or "default"',
+  maxmemory: 'the size limit of the cache; "half" is half the size of the values',
+  data: 'the total size of the values',
+  connections: 'the number of client connections',
+  'connect-to': 'the nodes that clients connect to: all or one',
+  pipeline: 'the number of requests that a connection sends at once',
+  rounds: 'the number of measurements of each system and workload',
+  seconds: 'the duration of one measurement',
+  'age-seconds': 'the duration of the deletes, expiries, counters, transactions and scripts',
+  'wait-seconds': 'the time between the event and the measurement',
+  'ttl-seconds': 'the time to live of a value',
+  minutes: 'the duration of the run',
+  rate: 'operations per second; "half" is half the measured peak rate',
+  valkey: 'the path of valkey-server; "auto" tries $TEST_TOOL_VALKEY9, .kvorum/tools and PATH',
+} as const;
+
+export type OptionName = keyof typeof DESCRIPTIONS;
+export type Defaults = Readonly<Partial<Record<OptionName, string>>>;
+
+export class Options {
+  readonly isHelp: boolean;
+  readonly isWrite: boolean;
+  readonly #defaults: Defaults;
+  readonly #given: Defaults;
+
+  constructor(defaults: Defaults, args: readonly string[]) {
+    const strings = Object.keys(DESCRIPTIONS).map((name) => [name, { type: 'string' }] as const);
+    const { values } = parseArgs({
+      args: [...args],
+      options: {
+        ...Object.fromEntries(strings),
+        write: { type: 'boolean', default: false },
+        help: { type: 'boolean', default: false },
+      },
+    });
+    const { help, write, ...given } = values;
+    this.isHelp = help;
+    this.isWrite = write;
+    this.#defaults = defaults;
+    this.#given = given;
+  }
+
+  get helpLines(): string[] {
+    const lines = Object.entries(this.#defaults).map(([name, value]) => {
+      return `  ${`--${name} ${value}`.padEnd(24)}  ${DESCRIPTIONS[name as OptionName]}`;
+    });
+    return [...lines, `  ${'--write'.padEnd(24)}  writes the results into docs/benchmarks.md`];
+  }
+
+  /** The given options that the benchmark does not use. */
+  get unused(): string[] {
+    return Object.keys(this.#given).filter((name) => !(name in this.#defaults));
+  }
+
+  /** The given options that affect the results, without paths of this machine. */
+  get reproducingArgs(): string[] {
+    return Object.entries(this.#given)
+      .filter(([name]) => name in this.#defaults && name !== 'valkey')
+      .map(([name, value]) => `--${name} ${value}`);
+  }
+
+  text(name: OptionName): string {
+    const fallback = this.#defaults[name];
+    if (fallback === undefined) throw new Error(`the benchmark does not declare --${name}`);
+    return this.#given[name] ?? fallback;
+  }
+
+  positive(name: OptionName): number {
+    const value = Number(this.text(name));
+    if (!Number.isFinite(value) || value <= 0) throw this.invalid(name, 'a positive number');
+    return value;
+  }
+
+  integer(name: OptionName, min = 1, max = 100_000_000): number {
+    const value = Number(this.text(name));
+    if (Number.isInteger(value) && value >= min && value <= max) return value;
+    throw this.invalid(name, `an integer from ${min} to ${max}`);
+  }
+
+  bytes(name: OptionName): number {
+    return byteSize({ value: this.text(name), from: `--${name}` }, 1);
+  }
+
+  /** Returns the elements of `choices` that a comma-separated option names, in their own order. */
+  subset<Choice extends string>(name: OptionName, choices: readonly Choice[]): Choice[] {
+    const named = this.text(name).toLowerCase().split(',');
+    if (named.some((each) => !choices.includes(each as Choice))) {
+      throw this.invalid(name, `a comma-separated list of ${choices.join(', ')}`);
+    }
+    return choices.filter((choice) => named.includes(choice));
+  }
+
+  invalid(name: OptionName, expected: string): UsageError {
+    return new UsageError(`--${name} must be ${expected}, not "${this.text(name)}"`);
+  }
+}

@@ -1,0 +1,163 @@
+// The systems that the cluster benchmarks measure: Kvorum clusters, and Valkey in a configuration
+// of comparable durability.
+
+import type { RespValue } from '../../src/client/reply-parser.ts';
+import { RespConnection } from '../../src/client/resp-connection.ts';
+import { addressOf, type RunningCluster, startCluster } from '../../test/cluster-fixture.ts';
+import { processMemory } from '../../test/process-memory.ts';
+import { type DiskUsage, measureDisk } from '../disk-usage.ts';
+import type { Endpoint } from '../load/load-connection.ts';
+import { processorMs } from '../load/processor-time.ts';
+import { UsageError } from '../usage-error.ts';
+import { findValkey, INSTALL_VALKEY, type ValkeyProgram, ValkeyServer } from '../valkey-server.ts';
+import type { Options } from './options.ts';
+
+interface Server {
+  readonly pid: number | undefined;
+  readonly directory: string;
+}
+
+const VALKEY_REPLICAS = 2;
+const SYNCED = ['--appendonly', 'yes', '--appendfsync', 'always'];
+const TIMEOUT_MS = 60_000;
+
+export abstract class System implements Endpoint {
+  abstract readonly name: string;
+  abstract readonly ports: readonly number[];
+  abstract readonly waitsForReplica: boolean;
+  /** The running server processes. */
+  abstract readonly servers: readonly Server[];
+
+  abstract stop(): Promise<void>;
+
+  /** Returns the CPU time of all servers since they started. */
+  cpuMs(): number {
+    return processorMs(this.servers.map(({ pid }) => pid as number));
+  }
+
+  /** Returns the highest resident memory that any one server has reached. */
+  peakResidentBytes(): number {
+    return Math.max(...this.servers.map(({ pid }) => processMemory(pid)?.peakBytes ?? Number.NaN));
+  }
+
+  /** Returns the disk usage of the server that uses the most. */
+  async diskUsage(): Promise<DiskUsage> {
+    const usages = await Promise.all(this.servers.map(({ directory }) => measureDisk(directory)));
+    return usages.reduce((most, each) => (each.totalBytes > most.totalBytes ? each : most));
+  }
+
+  /** Sends commands to the first server on a new connection, and returns the last reply. */
+  async send(...commands: readonly (readonly (string | number)[])[]): Promise<RespValue> {
+    const address = addressOf(this.ports[0] as number);
+    const connection = await RespConnection.open(address, { timeoutMs: 2 * TIMEOUT_MS });
+    try {
+      return (await Promise.all(commands.map((words) => connection.send(...words)))).at(-1) ?? null;
+    } finally {
+      await connection.close();
+    }
+  }
+}
+
+export class KvorumSystem extends System {
+  readonly name: string;
+  readonly waitsForReplica = false;
+  readonly #cluster: RunningCluster;
+  readonly #connectsToAll: boolean;
+  #liveCount: number;
+
+  static async start(nodes: number, options: Options): Promise<KvorumSystem> {
+    const connectTo = options.text('connect-to');
+    if (!['all', 'one'].includes(connectTo)) throw options.invalid('connect-to', 'all or one');
+    const memory = options.text('memory');
+    const flags = memory === 'default' ? [] : ['--memory', memory];
+    const cluster = await startCluster({ nodes, flags });
+    try {
+      await Promise.all(cluster.nodes.map((node) => node.sees(nodes)));
+    } catch (error) {
+      await cluster.stop();
+      throw error;
+    }
+    return new KvorumSystem(cluster, connectTo === 'all');
+  }
+
+  private constructor(cluster: RunningCluster, connectsToAll: boolean) {
+    super();
+    this.#cluster = cluster;
+    this.#connectsToAll = connectsToAll;
+    this.#liveCount = cluster.nodes.length;
+    this.name = `Kvorum, ${this.#liveCount} ${this.#liveCount === 1 ? 'node' : 'nodes'}`;
+  }
+
+  get servers(): RunningCluster['nodes'] {
+    return this.#cluster.nodes.slice(0, this.#liveCount);
+  }
+
+  get ports(): number[] {
+    return this.servers.slice(0, this.#connectsToAll ? undefined : 1).map(({ port }) => port);
+  }
+
+  /** Sends SIGKILL to the last node, and resolves when the other nodes have marked it as down. */
+  async killNode(): Promise<void> {
+    await this.#cluster.kill(--this.#liveCount);
+    await Promise.all(this.servers.map((node) => node.sees(this.#liveCount)));
+  }
+
+  stop(): Promise<void> {
+    return this.#cluster.stop();
+  }
+}
+
+export class ValkeySystem extends System {
+  readonly name: string;
+  readonly waitsForReplica = true;
+  /** The primary is first. */
+  readonly servers: ValkeyServer[] = [];
+
+  static async start(program: ValkeyProgram): Promise<ValkeySystem> {
+    const system = new ValkeySystem(program.name);
+    try {
+      await system.#add(program, ['--repl-diskless-sync-delay', '0']);
+      for (let count = 0; count < VALKEY_REPLICAS; count++) {
+        await system.#add(program, ['--replicaof', `127.0.0.1 ${system.ports[0]}`]);
+      }
+      const ready = await system.send(['SET', 'ready', 1], ['WAIT', VALKEY_REPLICAS, TIMEOUT_MS]);
+      if (ready !== VALKEY_REPLICAS) throw new Error(`only ${ready} Valkey replicas are in sync`);
+    } catch (error) {
+      await system.stop();
+      throw error;
+    }
+    return system;
+  }
+
+  private constructor(name: string) {
+    super();
+    this.name = name;
+  }
+
+  get ports(): number[] {
+    return this.servers.slice(0, 1).map(({ port }) => port);
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.servers.map((server) => server.remove()));
+  }
+
+  async #add(program: ValkeyProgram, flags: readonly string[]): Promise<void> {
+    const server = await ValkeyServer.create(program, [...SYNCED, ...flags]);
+    this.servers.push(server);
+    await server.start();
+  }
+}
+
+/** Validates --systems, and returns a function for each system that starts it. */
+export function systemStarters(options: Options): (() => Promise<System>)[] {
+  return [...new Set(options.text('systems').toLowerCase().split(','))].map((name) => {
+    if (/^[1-9]\d?$/.test(name)) return () => KvorumSystem.start(Number(name), options);
+    if (name !== 'valkey') throw options.invalid('systems', 'a list such as 3,6,valkey');
+    const path = options.text('valkey');
+    const program = findValkey(path === 'auto' ? undefined : path);
+    if (program !== undefined) return () => ValkeySystem.start(program);
+    const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3,6.';
+    throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
+  });
+}

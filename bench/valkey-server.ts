@@ -1,0 +1,88 @@
+// Finds Valkey and runs it on a free loopback port with a temporary data directory.
+
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { freePorts } from '../test/free-ports.ts';
+import { isAvailable, toolPath } from '../test/tools.ts';
+import { UsageError } from './usage-error.ts';
+
+export interface ValkeyProgram {
+  readonly path: string;
+  /** Such as `Valkey 9.0.1`, or `Redis 8.2.0` if the path leads to redis-server. */
+  readonly name: string;
+}
+
+export const INSTALL_VALKEY =
+  'Install Valkey 9 (`bash .ci/install`, or the conda-forge package valkey-server) and put ' +
+  'valkey-server on PATH or its path into TEST_TOOL_VALKEY9.';
+
+/** Without `path`, returns undefined if Valkey 9 is not installed. */
+export function findValkey(path?: string): ValkeyProgram | undefined {
+  if (path === undefined)
+    return isAvailable('valkey9') ? findValkey(toolPath('valkey9')) : undefined;
+  const { stdout } = spawnSync(path, ['--version'], { encoding: 'utf8' });
+  const match = /^(\w+) server v=(\S+)/.exec(stdout ?? '');
+  if (match === null) throw new UsageError(`${path} is not valkey-server. ${INSTALL_VALKEY}`);
+  return { path, name: `${match[1]} ${match[2]}` };
+}
+
+const running = new Set<ChildProcess>();
+process.on('exit', () => {
+  for (const server of running) server.kill('SIGKILL');
+});
+
+export class ValkeyServer {
+  readonly port: number;
+  readonly directory: string;
+  readonly #command: readonly string[];
+  #process: ChildProcess | undefined;
+
+  /** Snapshots are disabled. The server is not started yet. */
+  static async create({ path }: ValkeyProgram, flags: readonly string[]): Promise<ValkeyServer> {
+    const directory = await mkdtemp(join(tmpdir(), 'valkey-bench-'));
+    return new ValkeyServer(await freePorts(1), directory, [path, '--save', '', ...flags]);
+  }
+
+  private constructor(port: number, directory: string, command: readonly string[]) {
+    this.port = port;
+    this.directory = directory;
+    this.#command = command;
+  }
+
+  get pid(): number {
+    return this.#process?.pid as number;
+  }
+
+  /** Resolves when the server has loaded its data and accepts connections. */
+  async start(): Promise<void> {
+    const [path = '', ...flags] = this.#command;
+    const location = ['--port', `${this.port}`, '--bind', '127.0.0.1', '--dir', this.directory];
+    const server = spawn(path, [...location, ...flags], { stdio: ['ignore', 'pipe', 'inherit'] });
+    this.#process = server;
+    running.add(server);
+    server.once('exit', () => running.delete(server));
+    let log = '';
+    for await (const chunk of server.stdout) {
+      log += chunk;
+      if (log.includes('Ready to accept connections')) return;
+    }
+    throw new Error(`${path} did not start:\n${log}`);
+  }
+
+  async kill(): Promise<void> {
+    const server = this.#process;
+    if (server === undefined || !running.has(server)) return;
+    const exited = once(server, 'exit');
+    server.kill('SIGKILL');
+    await exited;
+  }
+
+  /** Stops the server and deletes its data. */
+  async remove(): Promise<void> {
+    await this.kill();
+    await rm(this.directory, { recursive: true, force: true, maxRetries: 3 });
+  }
+}
