@@ -87,7 +87,7 @@ test('an answer has the context and the receipt that a request of its own would 
   const contexts = pipeline.answers.map((answer) => {
     assert.ok(answer.kind !== 'corrected');
     const { nodes, fallbacks, durability, epoch } = answer.known.receipt;
-    assert.ok(nodes.length >= 2 && nodes.includes(node.status().self), String(nodes));
+    assert.ok(nodes.length >= 2 && nodes.includes(node.cluster.status().self), String(nodes));
     assert.deepEqual([fallbacks, durability, epoch], [[], 'fsync', 1]);
     return answer.known.context;
   });

@@ -187,7 +187,7 @@ export class SimClient {
     change: Change,
   ): Promise<WriteRecord> {
     const { keyspace, seen } = write;
-    const { target } = node.route(keyspace, slotOf(Buffer.from(write.key)));
+    const { target } = node.cluster.route(keyspace, slotOf(Buffer.from(write.key)));
     const isForwarded = this.#cluster.node(target.name) !== node;
     const begun = { startMs: this.#world.nowMs, isForwarded };
     const record = this.#history.begin({ ...write, ...begun });

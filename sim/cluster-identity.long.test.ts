@@ -39,7 +39,7 @@ class Story {
   }
 
   uuidOf(name: string): string | undefined {
-    return this.cluster.node(name)?.status().clusterUuid;
+    return this.cluster.node(name)?.cluster.status().clusterUuid;
   }
 
   async start(...names: string[]): Promise<void> {

@@ -36,7 +36,7 @@ class Story {
   }
 
   member(name: string): number {
-    const { members } = this.node('n1').status();
+    const { members } = this.node('n1').cluster.status();
     return members.findIndex((each) => each.name === name);
   }
 

@@ -11,7 +11,7 @@ import { voteOn } from '../src/consensus/acceptor.ts';
 import type { Host } from '../src/host/host.ts';
 import { GOSSIP_PRESETS } from '../src/membership/gossip-preset.ts';
 import { ClusterMap } from '../src/node/cluster-map.ts';
-import { baseContext } from '../src/node/node.ts';
+import { baseContext } from '../src/node/stored-state.ts';
 import { HintBook } from '../src/replication/replica/hint-book.ts';
 import { loadPurgeState } from '../src/replication/tombstone-gc/tombstone-collector.ts';
 import { slotOf } from '../src/ring/slot.ts';

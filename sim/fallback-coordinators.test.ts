@@ -60,7 +60,7 @@ class Outage {
     assert.ok(outcome.kind === 'ok', outcome.kind);
     const names = new Map(
       this.node(name)
-        .status()
+        .cluster.status()
         .members.map((each) => [each.id, each.name]),
     );
     return outcome.receipt.fallbacks.map((id) => names.get(id) as string).toSorted();

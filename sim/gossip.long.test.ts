@@ -15,7 +15,7 @@ async function started(seed: number, options: ClusterOptions = {}) {
   const cluster = new SimCluster(world, 3, options);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   const sees = (observer: string, states: readonly string[]) => {
-    const members = cluster.node(observer)?.status().members ?? [];
+    const members = cluster.node(observer)?.cluster.status().members ?? [];
     const byName = members.toSorted((a, b) => (a.name < b.name ? -1 : 1));
     return byName.map(({ health }) => health.state).join() === states.join();
   };
@@ -102,7 +102,7 @@ test('after a cut of two minutes every node serves requests within five seconds'
 
 test('every node knows how busy the others are, and a lone one how busy it is itself', async () => {
   const busyAsSeenBy = (node: Node | undefined) => {
-    const members = node?.status().members ?? [];
+    const members = node?.cluster.status().members ?? [];
     return Object.fromEntries(members.map(({ name, health }) => [name, health.load.busyPercent]));
   };
   const { world, cluster } = await started(5);

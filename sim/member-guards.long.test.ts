@@ -20,7 +20,7 @@ async function startCluster(size: number, keyspace = DEFAULT_KEYSPACE) {
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   const node = (name: string) => cluster.node(name) as Node;
   const isCalm = (each: Node) =>
-    each.status().members.every(({ health }) => {
+    each.cluster.status().members.every(({ health }) => {
       return health.state === 'alive' && health.epoch > 0 && !health.load.isRebuilding;
     });
   const untilCalm = () => world.runUntil(() => cluster.running().every(isCalm), WAIT_MS);
@@ -46,7 +46,7 @@ test('a node of three leaves only if the loss of a copy is confirmed', async () 
 
   equal((await settle(members.leave('n3', { isLost: false, isConfirmed: true }))).kind, 'decided');
   await rejects(settle(members.leave('n2', { isLost: false })), /1 of 3 copies/);
-  await world.runUntil(() => node('n1').status().members.length === 2, WAIT_MS);
+  await world.runUntil(() => node('n1').cluster.status().members.length === 2, WAIT_MS);
   deepEqual(warningKinds('n1'), ['copies-given-up']);
 });
 

@@ -38,7 +38,7 @@ export class PlayedNode {
   }
 
   async send(name: string, message: Message, capabilities = OWN_CAPABILITIES): Promise<void> {
-    const { clusterId, epoch } = (this.#cluster.node(name) as Node).status();
+    const { clusterId, epoch } = (this.#cluster.node(name) as Node).cluster.status();
     const frame = new ByteWriter();
     const clusterTag = clusterTagOf(clusterId as ClusterId);
     writeHeader(frame, { clusterTag, sender: this.number, epoch, capabilities });

@@ -36,7 +36,7 @@ const TROUBLES: readonly Trouble[] = [
 
 /** For each read: its duration, its start, and whether n3 answered it. */
 async function readMany(world: SimWorld, node: Node) {
-  const third = node.status().members.find(({ name }) => name === 'n3')?.id;
+  const third = node.cluster.status().members.find(({ name }) => name === 'n3')?.id;
   const reads = [];
   for (let i = 0; i < READS; i++) {
     const fromMs = world.nowMs;

@@ -4,11 +4,12 @@
 // data while the node is suspended (node/identity/).
 
 import { KvorumError } from '../base/errors.ts';
-import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Node } from '../node/node.ts';
 import { ServerLink } from '../node/server-link.ts';
 import {
   type ChangeLibraries,
+  type ClusterInfo,
   type ClusterStatus,
   type Gate,
   type GetRequest,
@@ -38,6 +39,14 @@ export class StartingStore implements Store {
   readonly servers = new ServerLink();
   /** Set when the node is open. */
   node: Node | undefined;
+  readonly cluster: ClusterInfo = {
+    route: (keyspace, slot) => this.#opened().cluster.route(keyspace, slot),
+    status: () => this.node?.cluster.status() ?? this.#startingStatus(),
+    ownersTag: () => this.node?.cluster.ownersTag() ?? '',
+    ownersWithoutSelf: () => this.node?.cluster.ownersWithoutSelf() ?? [],
+    nodeName: (id) => this.node?.cluster.nodeName(id) ?? id,
+    nodeDataCenter: (id) => this.node?.cluster.nodeDataCenter(id) ?? '',
+  };
 
   constructor(topology: Topology, self: Topology['members'][number], wallMs: () => number) {
     this.#topology = topology;
@@ -102,35 +111,16 @@ export class StartingStore implements Store {
     return this.node?.countKeysInSlot(keyspace, slot) ?? 0;
   }
 
-  route(keyspace: KeyspaceNumber, slot: Slot) {
-    return this.#opened().route(keyspace, slot);
-  }
-
-  status(): ClusterStatus {
-    if (this.node !== undefined) return this.node.status();
-    const { clusterId, epoch } = this.#topology;
-    const nobody = { members: [this.#self], owners: [], isServing: false };
-    return { clusterId, epoch, self: this.#self.id, ...nobody };
-  }
-
-  ownersTag(): string {
-    return this.node?.ownersTag() ?? '';
-  }
-
-  heirs() {
-    return this.node?.heirs() ?? [];
-  }
-
-  nodeName(id: NodeId): string {
-    return this.node?.nodeName(id) ?? id;
-  }
-
-  nodeDataCenter(id: NodeId): string {
-    return this.node?.nodeDataCenter(id) ?? '';
-  }
+  nodeName: Store['nodeName'] = (id) => this.cluster.nodeName(id);
 
   wallMs(): number {
     return this.node?.wallMs() ?? this.#wallMs();
+  }
+
+  #startingStatus(): ClusterStatus {
+    const { clusterId, epoch } = this.#topology;
+    const nobody = { members: [this.#self], owners: [], isServing: false };
+    return { clusterId, epoch, self: this.#self.id, ...nobody };
   }
 
   #opened(): Node {

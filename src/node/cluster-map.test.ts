@@ -10,7 +10,8 @@ import {
   type Keyspace,
   SIBLINGS_KEYSPACE,
 } from '../replication/protocol/keyspace.ts';
-import { copyWarnings, KeyspaceFingerprints } from './cluster-map.ts';
+import { copyWarnings } from './cluster-warnings.ts';
+import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 
 const BOTH = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE];
 const CARTS: Keyspace = { ...DEFAULT_KEYSPACE, number: 2 as KeyspaceNumber, name: 'carts' };

@@ -66,7 +66,7 @@ export function explanationOf(
     return { dot, fate, ...timesOf(sibling), nodes };
   });
   const { name, conflictRule } = keyspace;
-  const hintsFor = explanation.hinted.map((member) => map.memberStatus(member).name);
+  const hintsFor = explanation.hinted.map((member) => map.nameOf(member));
   const about = { keyspace: name, conflictRule, slot };
   return {
     ...about,
@@ -81,7 +81,7 @@ export function explanationOf(
 function explained(map: ClusterMap, report: ReplicaReport): ExplainedReplica {
   const { member, state, version, why } = report;
   return {
-    node: map.memberStatus(member).name,
+    node: map.nameOf(member),
     dataCenter: map.dataCenterOf(member),
     isAlive: map.isAlive(member),
     state,
@@ -113,6 +113,6 @@ function nameOfEntry(map: ClusterMap, entry: VectorEntry): string {
 function nameOfDot(map: ClusterMap, { actor, counter }: Dot): string {
   const number = nodeNumberOf(actor);
   const member = map.memberNumbered(number);
-  const node = member === undefined ? `#${number}` : map.memberStatus(member).name;
+  const node = member === undefined ? `#${number}` : map.nameOf(member);
   return `${node}/${incarnationOf(actor)}:${counter}`;
 }

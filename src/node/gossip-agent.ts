@@ -5,8 +5,11 @@ import type { Clock, Log, Timer } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
 import type { GossipMessage, Load } from '../membership/gossip-message.ts';
 import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
+import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import type { ClusterWarning, MemberHealth } from './store.ts';
+import { clusterWarnings } from './cluster-warnings.ts';
+import type { MemberHealth } from './status.ts';
+import type { ClusterWarning } from './store.ts';
 
 /** Interval at which the cluster is checked for warnings to log. */
 const WARNINGS_MS = 5_000;
@@ -130,7 +133,7 @@ export class GossipAgent {
   #logWarnings(nowMs: number): void {
     const { map, log } = this.#parts;
     this.#warnedMs = nowMs;
-    const named = map.warnings().map((each) => [`${each.kind} ${each.name}`, each] as const);
+    const named = clusterWarnings(map).map((each) => [`${each.kind} ${each.name}`, each] as const);
     const warnings = new Map<string, ClusterWarning>(named);
     for (const [id, { kind, name, message }] of warnings) {
       if (this.#warned.has(id)) continue;
@@ -146,7 +149,7 @@ export class GossipAgent {
 
   #logChange(member: MemberIndex): void {
     const { map, log } = this.#parts;
-    const health = map.health(member);
+    const health = memberHealth(map, member);
     const told = this.#told[member];
     this.#told[member] = health;
     const { state, phi, silentMs } = health;

@@ -60,7 +60,7 @@ export class Healing {
   /** By the name of the other member. */
   get states(): Map<string, SyncState> {
     const states = [...this.#antiEntropy.states].filter(([member]) => this.#map.isPresent(member));
-    return new Map(states.map(([member, state]) => [this.#map.memberStatus(member).name, state]));
+    return new Map(states.map(([member, state]) => [this.#map.nameOf(member), state]));
   }
 
   /** Starts to compare slots with all other replicas. Throws OVERLOADED and NO_SUCH_KEYSPACE. */
@@ -98,7 +98,7 @@ export class Healing {
   #named(repair: Repair): NamedRepair {
     return {
       ...repair,
-      missed: repair.missed.map((member) => this.#map.memberStatus(member).name),
+      missed: repair.missed.map((member) => this.#map.nameOf(member)),
     };
   }
 }

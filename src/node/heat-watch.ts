@@ -9,6 +9,7 @@ import type { Keyspace } from '../replication/protocol/keyspace.ts';
 import type { SlotTraffic } from '../replication/slot-traffic.ts';
 import { decideRelief, type Heat, type ReliefMemory } from '../topology/relief.ts';
 import { withRelief } from '../topology/steps.ts';
+import { contactOf } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { Steward } from './steward.ts';
 
@@ -100,7 +101,7 @@ export class HeatWatch {
   #ownShares(): Pick<Heat, 'ownRequests' | 'ownSlots'> {
     const { map, traffic } = this.#parts;
     const keyspace = map.topology.keyspaces[0] as Keyspace;
-    const own = map.slotsWhere((slot) => map.contact(keyspace, slot) === map.self);
+    const own = map.slotsWhere((slot) => contactOf(map, keyspace, slot) === map.self);
     return { ownRequests: traffic.shareOf(own), ownSlots: own.size / SLOT_COUNT };
   }
 }

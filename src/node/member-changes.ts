@@ -31,15 +31,17 @@ import {
 } from '../topology/topology.ts';
 import { encodeTopology } from '../topology/topology-codec.ts';
 import { type ChangeIdea, refuseImpossible, withIdea, withNextPlan } from './change-preview.ts';
-import { type ClusterMap, copyWarnings } from './cluster-map.ts';
+import { standingOf } from './cluster-info.ts';
+import type { ClusterMap } from './cluster-map.ts';
+import { copyWarnings } from './cluster-warnings.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
 import type { ClusterIdentity } from './identity/cluster-identity.ts';
 import type { MovePreview, MoveProgress, Moves } from './move-progress.ts';
 import type { RemotePeers } from './remote-peers.ts';
+import type { Standing } from './status.ts';
 import { decidersOf, type Steward } from './steward.ts';
 import { type StopAdvice, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
-import type { Standing } from './store.ts';
 
 export interface TopologyReport {
   readonly clusterId: ClusterId;
@@ -126,7 +128,7 @@ export class MemberChanges {
     const described = this.#map.members.map((known, index): MemberReport => {
       const { awayIn, configuredCapacity, number, membership, lastIncarnation, relief, ...member } =
         known;
-      return { ...member, state: this.#map.standingOf(index), slots: slotCounts[index] as number };
+      return { ...member, state: standingOf(this.#map, index), slots: slotCounts[index] as number };
     });
     const names = voters.map(({ member }) => this.#nameOf(member));
     const clusterUuid = this.#identity.uuid;

@@ -6,135 +6,79 @@
 // A start opens the engine, then the port for other nodes, then gossip. Closing reverses that
 // order.
 
-import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
-import {
-  type Address,
-  type ClusterUuid,
-  type KeyspaceNumber,
-  type NodeId,
-  SLOT_COUNT,
-  type Slot,
-} from '../base/ids.ts';
+import type { Address, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
-import { Proposer } from '../consensus/proposer.ts';
-import type { Clock, DiskSpace, Host } from '../host/host.ts';
+import type { Proposer } from '../consensus/proposer.ts';
+import type { DiskSpace, Host } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
-import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-preset.ts';
+import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
 import {
   Admission,
   carriedBytesOf,
-  type RequestClass,
   transactionBytes,
   valueBytesOf,
 } from '../replication/admission.ts';
 import { TurnBatches } from '../replication/batch/turn-batches.ts';
-import type { BaseContext, ReplicaContext, ReplicationContext } from '../replication/context.ts';
+import type { ReplicaContext, ReplicationContext } from '../replication/context.ts';
 import { Coordinator } from '../replication/coordinator.ts';
 import { DamageHealer } from '../replication/damage-healer.ts';
 import { explainKey } from '../replication/explain.ts';
 import { HintDelivery } from '../replication/hint-delivery.ts';
 import { countKeys, keyFigures, listKeys } from '../replication/key-listing.ts';
-import {
-  answerOf,
-  coordinators,
-  type MemberIndex,
-  type Peers,
-} from '../replication/protocol/cluster-view.ts';
+import { answerOf, type MemberIndex, type Peers } from '../replication/protocol/cluster-view.ts';
 import type { Keyspace } from '../replication/protocol/keyspace.ts';
-import { HintBook, type HintLimits, type PendingHints } from '../replication/replica/hint-book.ts';
-import { OwnActor } from '../replication/replica/own-actor.ts';
-import { PURGE_KEYSPACE } from '../replication/replica/purge-watermarks.ts';
-import { RebuildState } from '../replication/replica/rebuild-state.ts';
+import type { PendingHints } from '../replication/replica/hint-book.ts';
 import { Replica } from '../replication/replica/replica.ts';
 import { Responder } from '../replication/responder.ts';
 import { SlotTraffic } from '../replication/slot-traffic.ts';
 import { FlushMember, flushKeyspace } from '../replication/tombstone-gc/flush-round.ts';
 import { type Ask, RoundMember } from '../replication/tombstone-gc/purge-round.ts';
-import {
-  loadPurgeState,
-  TombstoneCollector,
-} from '../replication/tombstone-gc/tombstone-collector.ts';
+import { TombstoneCollector } from '../replication/tombstone-gc/tombstone-collector.ts';
 import { GrowingEdits } from '../replication/write/growing-edits.ts';
 import { slotOf } from '../ring/slot.ts';
-import type { Engine } from '../storage/engine.ts';
-import { type EngineOptions, openEngine } from '../storage/open-engine.ts';
-import { copiesOf, refuseOtherCopies } from '../topology/keyspace-copies.ts';
-import { type Addresses, type AgreedTopology, PlacedTopology } from '../topology/topology.ts';
-import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
+import { openEngine } from '../storage/open-engine.ts';
+import type { AgreedTopology, PlacedTopology } from '../topology/topology.ts';
 import { Backup } from './backup.ts';
-import { ClusterMap, copiesMissing, notAMember } from './cluster-map.ts';
+import { LiveClusterInfo, memberHealth } from './cluster-info.ts';
+import { ClusterMap, notAMember } from './cluster-map.ts';
+import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
+import { ControlPlane } from './control-plane.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
 import { type Burden, GossipAgent } from './gossip-agent.ts';
 import { Healing } from './healing.ts';
-import { HeatWatch } from './heat-watch.ts';
 import { ClusterIdentity } from './identity/cluster-identity.ts';
 import { ForeignClusters } from './identity/foreign-clusters.ts';
-import type { Rejoin } from './identity/rejoin.ts';
-import type { ScalingOptions } from './machines.ts';
-import { type ChangeOutcome, MemberChanges } from './member-changes.ts';
-import { Histogram, type NodeMetrics, type OutcomeCounts } from './metrics.ts';
-import { MoveProgress } from './move-progress.ts';
-import { Relocation } from './relocation.ts';
+import type { ChangeOutcome, MemberChanges } from './member-changes.ts';
+import type { NodeMetrics } from './metrics.ts';
+import type { NodeOptions } from './node-options.ts';
 import { RemotePeers } from './remote-peers.ts';
-import { type ScaleReport, Scaler, scaleOf } from './scaler.ts';
-import type { ServedRequests } from './served-requests.ts';
+import { RequestMeter } from './request-meter.ts';
+import type { ScaleReport } from './scaler.ts';
+import { type ServedRequests, servedRequests } from './served-requests.ts';
 import { ServerLink } from './server-link.ts';
-import { type Outcome, Steward } from './steward.ts';
+import type { ClusterInfo, ClusterStatus } from './status.ts';
+import type { Outcome } from './steward.ts';
 import { StopReservations } from './stop-reservations.ts';
 import type {
   ChangeLibraries,
-  ClusterStatus,
   ClusterWarning,
   Gate,
   GetOutcome,
   GetRequest,
   KeyFigures,
   ListRequest,
-  OwnedRange,
-  Route,
   Store,
   TransactionRequest,
   WriteOutcome,
   WriteRequest,
 } from './store.ts';
+import { baseContext, followedTopology, loadContext } from './stored-state.ts';
 import { TopologyFollower } from './topology-follower.ts';
 
-export interface NodeOptions {
-  readonly topology: PlacedTopology;
-  readonly self: NodeId;
-  /** The UUID that the cluster has told a node that joins. */
-  readonly clusterUuid?: ClusterUuid | undefined;
-  /** Called if the node must be closed, to rejoin its cluster with an empty directory. */
-  readonly onRejoin?: ((rejoin: Rejoin) => void) | undefined;
-  /** Address to listen on for other nodes, if it differs from the peer address in the topology. */
-  readonly peerBind?: Address | undefined;
-  /** Where the node can be reached, if it knows better than the topology. */
-  readonly addresses?: Addresses | undefined;
-  /** Milliseconds after which the outcome of a request is decided without the missing replicas. */
-  readonly requestMs?: number;
-  readonly storage?: EngineOptions;
-  /** Milliseconds between the latest delete in a slot and the purge round that erases it. */
-  readonly purgeRestMs?: number;
-  /** Milliseconds between two comparisons with the other replicas. */
-  readonly antiEntropyMs?: number | undefined;
-  /** Limit for copying whole slots from other nodes; by default there is none. */
-  readonly moveBytesPerSecond?: number | undefined;
-  /** Limits for the hints kept for one other node; see HINT_LIMITS. */
-  readonly hintLimits?: HintLimits | undefined;
-  /** Must be the same on every node. The default is `lan`. */
-  readonly gossip?: GossipPresetName;
-  /** For how long it is busier than the others before it gets fewer slots; Infinity for ever. */
-  readonly relieveAfterMs?: number | undefined;
-  /** Lets the number of nodes follow the traffic. */
-  readonly scaling?: ScalingOptions | undefined;
-  /** Through it the Redis server of this node asks those of others. */
-  readonly servers?: ServerLink;
-  /** Called with the users that the cluster has decided, at the start and after each change. */
-  readonly onUsers?: ((users: readonly UserRecord[]) => void) | undefined;
-}
+export type { NodeOptions };
 
 const REQUEST_MS = 3_000;
 /** Most bytes of a message apart from its value: the key and the causal context. */
@@ -145,8 +89,6 @@ const PURGE_REST_MS = 5_000;
  */
 const ROUND_QUESTION_FACTOR = 3;
 const ANTI_ENTROPY_MS = 10_000;
-/** Longer than most peaks: slots that leave and come back cost more than they relieve. */
-const RELIEVE_AFTER_MS = 10 * 60_000;
 /** In this time other nodes hear a goodbye, and what they sent before has arrived. */
 const GOODBYE_MS = 100;
 
@@ -177,71 +119,6 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
   }
 }
 
-/**
- * The topology that the directory follows. At first that is the configured one, or for a node that
- * joins the one that it has got from the cluster. Rejects with BAD_OPTION if the configured
- * keyspaces have other numbers of copies.
- */
-async function followedTopology(
-  engine: Engine,
-  configured: PlacedTopology,
-): Promise<PlacedTopology> {
-  const { identity } = engine;
-  if (identity.topology === undefined) {
-    if (configured.epoch > 1) await engine.followTopology(encodeTopology(configured));
-    return configured;
-  }
-  const agreed = decodeTopology(identity.topology);
-  refuseOtherCopies(agreed.copies ?? configured.copies, copiesOf(configured.configured));
-  return new PlacedTopology({ ...agreed, keyspaces: configured.configured });
-}
-
-export function baseContext(
-  { clock, log, random }: Host,
-  map: ClusterMap,
-  engine: Engine,
-  requestMs: number,
-): BaseContext {
-  const { keyspaces } = map.topology;
-  const digestSeed = map.clusterTag;
-  return { clock, log, random, engine, view: map, keyspaces, requestMs, digestSeed };
-}
-
-/** Loads what the node remembers beside its copies. Rejects as Engine.scan. */
-async function loadContext(
-  context: BaseContext,
-  hintLimits: HintLimits | undefined,
-): Promise<ReplicaContext> {
-  const { engine, view } = context;
-  const hints = new HintBook(context, hintLimits);
-  await hints.load();
-  const { unreadable, ...purging } = await loadPurgeState(context);
-  const rebuild = new RebuildState(context);
-  await rebuild.load();
-  forgetUnreadableTerms(context, rebuild, unreadable);
-  const actor = new OwnActor(engine, view.nodeNumber(view.self), rebuild);
-  return { ...context, ...purging, hints, rebuild, actor };
-}
-
-/** Where a promise of this node is unreadable, it has no vote before it was rebuilt. */
-function forgetUnreadableTerms(
-  { engine, keyspaces, view }: BaseContext,
-  rebuild: RebuildState,
-  unreadable: ReadonlySet<Slot>,
-): void {
-  const slots = [...engine.damagedSlots(PURGE_KEYSPACE).union(unreadable)];
-  if (slots.length === 0) return;
-  for (const { isLinearizable, number } of keyspaces) {
-    if (!isLinearizable) continue;
-    try {
-      rebuild.begin(view.keyspace(number), slots);
-    } catch (error) {
-      // The disk is full: the slots have no vote all the same, and the next start finds them again.
-      if (!(error instanceof KvorumError)) throw error;
-    }
-  }
-}
-
 interface LoadedState {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
@@ -250,6 +127,7 @@ interface LoadedState {
 
 export class Node implements Store {
   readonly foreignClusters: ForeignClusters;
+  readonly cluster: ClusterInfo;
   readonly healing: Healing;
   readonly members: MemberChanges;
   readonly plain: TurnBatches;
@@ -275,12 +153,7 @@ export class Node implements Store {
   readonly #growingEdits = new GrowingEdits();
   readonly #gossip: GossipAgent;
   readonly #follower: TopologyFollower;
-  readonly #steward: Steward;
-  readonly #moves: MoveProgress;
-  /** Undefined if the number of nodes does not follow the traffic. */
-  readonly #scaler: Scaler | undefined;
-  readonly #heat: HeatWatch | undefined;
-  readonly #relocation: Relocation | undefined;
+  readonly #control: ControlPlane;
   readonly #onUsers: NodeOptions['onUsers'];
 
   /** Each part gets only parts that are complete. Nothing runs before open(). */
@@ -338,33 +211,14 @@ export class Node implements Store {
     const askWithin = (budgetMs: number) => {
       return anyMember(map.self, this.#responder, peers, budgetMs);
     };
-    this.decrees = new Proposer({
-      ...{ clock, random, number: map.selfNumber, answerMs: requestMs },
-      ask: (member, request, budgetMs) => askWithin(budgetMs)(member, request),
-      takesDecrees: (member) => peers.supports(member, 'decrees'),
+    this.#control = new ControlPlane(options, {
+      ...{ context, map, identity, peers, voter, reservations, askWithin },
+      follower: this.#follower,
     });
-    this.#steward = new Steward({
-      ...{ map, clock, log, follower: this.#follower },
-      ...{ decrees: this.decrees, ask: askWithin(requestMs) },
-      vote: () => voter.vote(),
-      slotBytes: () => this.#moves.slotBytes,
-    });
-    const { addresses, relieveAfterMs: afterMs = RELIEVE_AFTER_MS } = options;
-    if (Number.isFinite(afterMs)) {
-      this.#heat = new HeatWatch({ map, clock, log, steward: this.#steward, traffic, afterMs });
-    }
-    this.#relocation =
-      addresses && new Relocation({ map, clock, log, steward: this.#steward, addresses });
-    this.#moves = new MoveProgress(map, clock, engine);
-    this.members = new MemberChanges({
-      ...{ map, identity, peers, reservations },
-      steward: this.#steward,
-      progress: this.#moves,
-    });
-    if (options.scaling !== undefined) {
-      const parts = { map, clock, log, steward: this.#steward, options: options.scaling };
-      this.#scaler = new Scaler(parts);
-    }
+    this.decrees = this.#control.proposer;
+    this.members = this.#control.members;
+    const servesReads = () => this.served().reads !== 'none';
+    this.cluster = new LiveClusterInfo({ map, identity, servesReads });
     this.#ask = askWithin(ROUND_QUESTION_FACTOR * requestMs);
     this.backup = new Backup(context, this.#ask, (request) => this.write(request));
     this.#tombstoneCollector = new TombstoneCollector(context, {
@@ -375,7 +229,7 @@ export class Node implements Store {
     const say = (outgoing: Outgoing) => peers.gossip(outgoing);
     const onTick = (nowMs: number) => {
       context.admission.awake(nowMs);
-      this.#steward.tick(nowMs);
+      this.#control.steward.tick(nowMs);
       identity.tick(nowMs);
     };
     this.#gossip = new GossipAgent({ map, clock, log, say, burden: () => this.#burden(), onTick });
@@ -395,10 +249,7 @@ export class Node implements Store {
     log.info('node started', { incarnation: this.#context.engine.identity.incarnation });
     this.#gossip.start();
     this.#follower.start();
-    this.#steward.follow();
-    this.#relocation?.start();
-    this.#heat?.start();
-    this.#scaler?.start();
+    this.#control.start();
     this.#delivery.start();
     this.healing.start();
     this.#damageHealer.start();
@@ -409,10 +260,7 @@ export class Node implements Store {
   async close(): Promise<void> {
     this.#gossip.leave();
     this.#follower.close();
-    this.#steward.close();
-    this.#relocation?.close();
-    this.#heat?.close();
-    await this.#scaler?.close();
+    await this.#control.close();
     this.#delivery.close();
     this.healing.close();
     this.#damageHealer.close();
@@ -430,14 +278,13 @@ export class Node implements Store {
     this.healing.comparison.follow();
     this.#coordinator.extend();
     for (const { number } of keyspaces) expiring.recount(number);
-    this.#moves.follow();
-    this.#steward.follow();
+    this.#control.followTopology();
     this.#onUsers?.(this.topology.users);
   }
 
   /** How many nodes the cluster has and wants. */
   get scale(): ScaleReport {
-    return this.#scaler?.report ?? scaleOf(this.#map);
+    return this.#control.scale;
   }
 
   /** The topology by which requests route. */
@@ -447,7 +294,7 @@ export class Node implements Store {
 
   /** Has the cluster decide a change of its topology; see Steward.change(). */
   changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
-    return this.#steward.change(change);
+    return this.#control.steward.change(change);
   }
 
   /**
@@ -546,43 +393,12 @@ export class Node implements Store {
     return explanationOf(this.#map, keyspace, slot, explained);
   }
 
-  route(number: KeyspaceNumber, slot: Slot): Route {
-    const keyspace = this.#map.keyspace(number);
-    const members = coordinators(this.#map, keyspace, slot);
-    const target = this.#map.contact(keyspace, slot) ?? (members[0] as number);
-    const isLocal = members.includes(this.#map.self);
-    return { target: this.#map.memberStatus(target), isLocal };
-  }
-
   status(): ClusterStatus {
-    const { epoch, present, self, topology } = this.#map;
-    const owners = this.#map.ownedRanges();
-    const served = owners.reduce((sum, range) => sum + range.to - range.from + 1, 0);
-    return {
-      clusterId: topology.clusterId,
-      clusterUuid: this.#identity.uuid,
-      epoch,
-      self: this.#map.nodeId(self),
-      members: present.map((index) => this.#map.memberStatus(index)),
-      owners,
-      isServing: served === SLOT_COUNT && this.served().reads !== 'none',
-    };
-  }
-
-  ownersTag(): string {
-    return this.#map.contactsTag();
-  }
-
-  heirs(): readonly OwnedRange[] {
-    return this.#map.ownedRanges(this.#map.self);
+    return this.cluster.status();
   }
 
   nodeName(id: NodeId): string {
-    return this.#map.members.find((member) => member.id === id)?.name ?? id;
-  }
-
-  nodeDataCenter(id: NodeId): string {
-    return this.#map.members.find((member) => member.id === id)?.dataCenter ?? '';
+    return this.cluster.nodeName(id);
   }
 
   wallMs(): number {
@@ -593,11 +409,18 @@ export class Node implements Store {
   served(): ServedRequests {
     if (this.foreignClusters.isSuspended)
       return { reads: 'none', writes: 'none', hasQuorum: false };
-    return this.#map.served(this.#context.engine.condition().state === 'open');
+    const map = this.#map;
+    const hasSpace = this.#context.engine.condition().state === 'open';
+    return servedRequests(map.topology, {
+      home: map.dataCenterOf(map.self),
+      dataCenterOf: (member) => map.dataCenterOf(member),
+      isAlive: (member) => map.isAlive(member),
+      takesWrites: (member) => (member === map.self ? hasSpace : !map.isDiskFull(member)),
+    });
   }
 
   warnings(): ClusterWarning[] {
-    return [...this.foreignClusters.warnings(), ...this.#map.warnings()];
+    return [...this.foreignClusters.warnings(), ...clusterWarnings(this.#map)];
   }
 
   metrics(): NodeMetrics {
@@ -628,7 +451,7 @@ export class Node implements Store {
       memberDowns: this.#map.gossip.detector.downs,
       gossipExchangesLost: this.#map.gossip.exchangesLost,
       health: new Map(
-        present.map((member) => [this.#map.memberStatus(member).name, this.#map.health(member)]),
+        present.map((member) => [this.#map.nameOf(member), memberHealth(this.#map, member)]),
       ),
       membersAlive: present.filter((member) => this.#map.isAlive(member)).length,
     };
@@ -639,7 +462,7 @@ export class Node implements Store {
     const { pending } = this.#context.hints;
     const named = [...pending].map(([target, hints]): [string, PendingHints] => {
       const member = this.#map.memberNumbered(target);
-      return [member === undefined ? `#${target}` : this.#map.memberStatus(member).name, hints];
+      return [member === undefined ? `#${target}` : this.#map.nameOf(member), hints];
     });
     return new Map(named);
   }
@@ -667,99 +490,9 @@ export class Node implements Store {
   #purgeWaits(): Map<string, number> {
     return new Map(
       [...this.#tombstoneCollector.waiting()].map(([member, slots]) => {
-        return [this.#map.memberStatus(member).name, slots];
+        return [this.#map.nameOf(member), slots];
       }),
     );
-  }
-}
-
-/**
- * Counts the requests of one class by outcome and measures their latency. Each request passes
- * admission control first; refused requests are not measured.
- */
-class RequestMeter<Kind extends string> {
-  readonly counts: OutcomeCounts<Kind | 'error'>;
-  readonly latency = new Histogram();
-  readonly #clock: Clock;
-  readonly #admission: Admission;
-  readonly #class: RequestClass;
-
-  /** `counts`: counters by outcome, all of them zero. */
-  constructor(
-    { clock, admission }: ReplicationContext,
-    requestClass: RequestClass,
-    counts: OutcomeCounts<Kind | 'error'>,
-  ) {
-    this.#clock = clock;
-    this.#admission = admission;
-    this.#class = requestClass;
-    this.counts = counts;
-  }
-
-  /**
-   * Runs `request` and returns, throws or rejects as it does. `bytes` is the size of the value that
-   * the request carries. Throws OVERLOADED.
-   */
-  measure<Outcome extends { readonly kind: Kind }>(
-    bytes: number,
-    request: () => MaybePromise<Outcome>,
-  ): MaybePromise<Outcome> {
-    this.#admission.enter(this.#class, bytes);
-    const startMs = this.#clock.monotonicMs();
-    try {
-      const outcome = request();
-      if (outcome instanceof Promise) return this.#whenEnded(outcome, bytes, startMs);
-      this.#admission.leave(bytes);
-      this.#add(outcome.kind, this.#clock.monotonicMs() - startMs);
-      return outcome;
-    } catch (error) {
-      this.#admission.leave(bytes);
-      this.#add('error', this.#clock.monotonicMs() - startMs);
-      throw error;
-    }
-  }
-
-  /** Begins a request that is part of a batch, and was admitted. */
-  begin(bytes: number): void {
-    this.#admission.enterBatch(bytes);
-  }
-
-  /** Ends `count` requests of a batch, which carried `bytes` together. */
-  end(kind: Kind | 'error', count: number, bytes: number, startMs: number): void {
-    if (count === 0) return;
-    const nowMs = this.#clock.monotonicMs();
-    const tookMs = nowMs - startMs;
-    this.#admission.leaveBatch(count, bytes, tookMs, nowMs);
-    this.counts[kind] += count;
-    this.latency.add(tookMs, count);
-  }
-
-  #whenEnded<Outcome extends { readonly kind: Kind }>(
-    outcome: Promise<Outcome>,
-    bytes: number,
-    startMs: number,
-  ): Promise<Outcome> {
-    return outcome.then(
-      (each) => {
-        this.#ended(each.kind, bytes, startMs);
-        return each;
-      },
-      (error) => {
-        this.#ended('error', bytes, startMs);
-        throw error;
-      },
-    );
-  }
-
-  #ended(kind: Kind | 'error', bytes: number, startMs: number): void {
-    const nowMs = this.#clock.monotonicMs();
-    this.#admission.ended(bytes, nowMs - startMs, nowMs);
-    this.#add(kind, nowMs - startMs);
-  }
-
-  #add(kind: Kind | 'error', tookMs: number): void {
-    this.counts[kind] += 1;
-    this.latency.add(tookMs);
   }
 }
 

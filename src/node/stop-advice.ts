@@ -4,6 +4,7 @@
 // heard yet, counts as down here, though requests are still sent to a suspect one.
 
 import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
+import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { servedRequests } from './served-requests.ts';
 
@@ -36,7 +37,7 @@ function reasonToStay(
 ): string | undefined {
   const { present } = map;
   const others = present.filter((member) => member !== leaver);
-  const alive = new Set(others.filter((member) => map.health(member).state === 'alive'));
+  const alive = new Set(others.filter((member) => memberHealth(map, member).state === 'alive'));
   if (!isServedBy(map, alive)) {
     const unable = others.filter((member) => !alive.has(member) || map.isDiskFull(member));
     const besides = unable.length === 0 ? '' : `; down or full: ${namesOf(map, unable)}`;

@@ -64,12 +64,12 @@ function writeText({ dot, fate, writtenMs, expiresAt, nodes }: Write, isMerged: 
 
 /** Number of nodes in a receipt by data center: `{ east: 2, west: 1 }`. */
 export function dataCenterCounts(
-  store: Pick<Store, 'nodeDataCenter'>,
+  store: Pick<Store, 'cluster'>,
   { nodes }: Pick<Receipt, 'nodes'>,
 ): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const id of nodes) {
-    const name = store.nodeDataCenter(id);
+    const name = store.cluster.nodeDataCenter(id);
     counts[name] = (counts[name] ?? 0) + 1;
   }
   return counts;

@@ -115,7 +115,7 @@ const ADDRESS = /^[\w.:[\]-]+$/;
 
 /** The addresses that serve this console. Another server may have taken that of a former member. */
 export function httpAddresses(view: NodeView): readonly string[] {
-  const { members = [] } = view.running()?.status() ?? {};
+  const { members = [] } = view.running()?.cluster.status() ?? {};
   return members
     .filter(({ state, httpAddress }) => state !== 'gone' && ADDRESS.test(httpAddress))
     .map(({ httpAddress }) => httpAddress);

@@ -260,7 +260,7 @@ function addJoin(app: FastifyInstance, view: NodeView): void {
     const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
     const outcome = await node.members.join({ ...newcomerIn(body), clusterUuid: uuid });
     const topology = JSON.parse(decidedIn(outcome).toString());
-    return { clusterUuid: node.status().clusterUuid, epoch: topology.epoch, topology };
+    return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };
   });
 }
 

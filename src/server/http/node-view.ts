@@ -4,7 +4,7 @@
 import type { NodeMetrics } from '../../node/metrics.ts';
 import type {
   Backup,
-  ClusterStatus,
+  ClusterInfo,
   ClusterWarning,
   Healing,
   MemberChanges,
@@ -45,7 +45,7 @@ export interface NodeView {
 }
 
 export interface RunningNode {
-  status(): ClusterStatus;
+  readonly cluster: ClusterInfo;
   metrics(): NodeMetrics;
   served(): ServedRequests;
   warnings(): readonly ClusterWarning[];

@@ -82,7 +82,7 @@ type StatusView = Pick<NodeView, 'name' | 'stage' | 'security' | 'directoryWarni
 
 export function statusPage(node: RunningNode, view: StatusView): StatusPage {
   const { name, security } = view;
-  const status = node.status();
+  const status = node.cluster.status();
   const { engine, sync, slotsRebuilding } = node.metrics();
   const names = new Map(status.members.map(({ id, name }) => [id, name]));
   return {

@@ -170,7 +170,7 @@ export function maybeMoved(call: Call, keys: readonly Buffer[]): Reply | undefin
   const slot = commonSlot(keys);
   if (slot === undefined) return isForced ? CROSS_SLOT : undefined;
   const isMisled = mayBeMisled(session) && session.habit.check(slot, server.ownSlots);
-  const route = store.route(session.keyspace, slot);
+  const route = store.cluster.route(session.keyspace, slot);
   if (route.isLocal && !isMisled) return undefined;
   const { id, clientAddress } = route.target;
   if (!isForced) {

@@ -38,10 +38,10 @@ export class OwnSlots {
   }
 
   #follow(): void {
-    const tag = this.#store.ownersTag();
+    const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tag) return;
     this.#tag = tag;
-    const { owners, self } = this.#store.status();
+    const { owners, self } = this.#store.cluster.status();
     this.#isOwn.fill(0);
     for (const { from, to, owner } of owners) {
       if (owner === self) this.#isOwn.fill(1, from, to + 1);

@@ -61,11 +61,11 @@ export class SlotNotices {
 
   /** Whether this node has given up slots since the last call. */
   follow(): boolean {
-    const tag = this.#store.ownersTag();
+    const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tag) return false;
     this.#tag = tag;
     const before = this.#own;
-    const status = this.#store.status();
+    const status = this.#store.cluster.status();
     this.#place = placeOf(status);
     this.#own = status.owners.filter(({ owner }) => owner === status.self);
     return this.#giveUp(status, before, status.owners);
@@ -76,10 +76,10 @@ export class SlotNotices {
    * live member of a majority that is in one data center. A client of several nodes hears it once.
    */
   followDeaths(): NodeId[] {
-    const tag = this.#store.ownersTag();
+    const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tagOfAll) return [];
     this.#tagOfAll = tag;
-    const { members, owners, self } = this.#store.status();
+    const { members, owners, self } = this.#store.cluster.status();
     const before = new Set(this.#all.map(({ owner }) => owner));
     this.#all = owners;
     const alive = members.filter(({ isAlive }) => isAlive);
@@ -93,7 +93,7 @@ export class SlotNotices {
 
   /** Gives up every slot of a dead node in its name; false if nobody has taken one over. */
   bury(dead: NodeId): boolean {
-    const status = this.#store.status();
+    const status = this.#store.cluster.status();
     return this.#giveUp(status, ALL_SLOTS, status.owners, dead);
   }
 
@@ -101,7 +101,11 @@ export class SlotNotices {
    * Gives up every slot that some client may believe to be here; false if there is no other node.
    */
   leave(): boolean {
-    return this.#giveUp(this.#store.status(), ALL_SLOTS, this.#store.heirs());
+    return this.#giveUp(
+      this.#store.cluster.status(),
+      ALL_SLOTS,
+      this.#store.cluster.ownersWithoutSelf(),
+    );
   }
 
   #giveUp(
@@ -150,7 +154,7 @@ export class SlotNotices {
     const { keyspace, listening, notices, tracking, watched } = session;
     if (notices?.how !== 'reconnects' || notices.keyspace !== keyspace) return;
     if (listening !== undefined || tracking !== undefined || watched.size > 0) return;
-    session.push(['MOVING', this.#nextNumber(this.#store.status()), 0, null]);
+    session.push(['MOVING', this.#nextNumber(this.#store.cluster.status()), 0, null]);
   }
 
   #nextNumber(status: ClusterStatus): number {

@@ -12,6 +12,7 @@ import {
   type Change,
   type ChangeLibraries,
   type ChangeOutcome,
+  type ClusterInfo,
   type ClusterStatus,
   type ExpectedAnswers,
   type Explanation,
@@ -95,7 +96,8 @@ export class TestGate implements Gate {
   }
 }
 
-export class TestStore implements Store {
+export class TestStore implements Store, ClusterInfo {
+  readonly cluster: ClusterInfo = this;
   /** Of all receipts, as in a linearizable keyspace. */
   token: number | undefined;
   plain: PlainRequests = NO_PLAIN_REQUESTS;
@@ -254,7 +256,7 @@ export class TestStore implements Store {
     return JSON.stringify(this.owners);
   }
 
-  heirs(): OwnedRange[] {
+  ownersWithoutSelf(): OwnedRange[] {
     const [self, next] = this.members.map(({ id }) => id);
     if (next === undefined) return [];
     return this.owners.map((range) => (range.owner === self ? { ...range, owner: next } : range));

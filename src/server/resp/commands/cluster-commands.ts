@@ -28,7 +28,7 @@ const SUBCOMMANDS: readonly Row[] = [
     complexity: 'O(N) where N is the number of ranges',
     run({ session, store }) {
       session.isClusterAware = true;
-      return slotsReply(store.status(), session.localAddress);
+      return slotsReply(store.cluster.status(), session.localAddress);
     },
   }),
   part({
@@ -40,7 +40,7 @@ const SUBCOMMANDS: readonly Row[] = [
     complexity: PER_NODE,
     run({ session, store }) {
       session.isClusterAware = true;
-      return shardsReply(store.status(), session.localAddress);
+      return shardsReply(store.cluster.status(), session.localAddress);
     },
   }),
   part({
@@ -55,7 +55,7 @@ const SUBCOMMANDS: readonly Row[] = [
      * cluster-aware.
      */
     run({ session, store }) {
-      return { kind: 'verbatim', text: nodesText(store.status(), session.localAddress) };
+      return { kind: 'verbatim', text: nodesText(store.cluster.status(), session.localAddress) };
     },
   }),
   part({
@@ -65,7 +65,7 @@ const SUBCOMMANDS: readonly Row[] = [
     summary: 'Answers whether every slot is served, and the epoch.',
     since: '3.0.0',
     run({ store }) {
-      return { kind: 'verbatim', text: infoText(store.status()) };
+      return { kind: 'verbatim', text: infoText(store.cluster.status()) };
     },
   }),
   part({
@@ -74,7 +74,7 @@ const SUBCOMMANDS: readonly Row[] = [
     summary: 'Answers the id of this node.',
     since: '3.0.0',
     run({ store }) {
-      return store.status().self;
+      return store.cluster.status().self;
     },
   }),
   part({

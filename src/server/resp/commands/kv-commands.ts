@@ -165,8 +165,8 @@ export function writeReply(store: Store, keyspace: KeyspaceNumber, outcome: Writ
 export function receiptFields(store: Store, receipt: Receipt): (readonly [Reply, Reply])[] {
   const { nodes, fallbacks, durability, epoch, token } = receipt;
   return [
-    ['nodes', nodes.map((id) => store.nodeName(id))],
-    ['fallbacks', fallbacks.map((id) => store.nodeName(id))],
+    ['nodes', nodes.map((id) => store.cluster.nodeName(id))],
+    ['fallbacks', fallbacks.map((id) => store.cluster.nodeName(id))],
     ['durability', durability],
     ['epoch', epoch],
     ['data-centers', map(Object.entries(dataCenterCounts(store, receipt)))],

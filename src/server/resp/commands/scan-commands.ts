@@ -239,7 +239,7 @@ async function randomKey(call: Call): Promise<Reply> {
 
 /** The slot ranges for which CLUSTER SLOTS names this node, in ascending order. */
 function ownRanges(store: Store): OwnedRange[] {
-  const { owners, self } = store.status();
+  const { owners, self } = store.cluster.status();
   return owners.filter(({ owner }) => owner === self);
 }
 

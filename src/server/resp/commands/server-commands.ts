@@ -74,7 +74,7 @@ export const SERVER_COMMANDS = [
         const receipt = session.lastReceipt;
         // Without a write every live node counts.
         if (receipt === undefined)
-          return store.status().members.filter((each) => each.isAlive).length - 1;
+          return store.cluster.status().members.filter((each) => each.isAlive).length - 1;
         if (receipt.nodes.length - 1 >= replicas) return receipt.nodes.length - 1;
         await new Promise<void>((resolve) => {
           const timer =
@@ -106,7 +106,7 @@ function bounded(ms: bigint): number {
  */
 export function infoText(call: Call, names: readonly string[]): string {
   // Computed once for all sections, because it walks the whole ring.
-  const status = call.store.status();
+  const status = call.store.cluster.status();
   const figures = call.store.keyFigures();
   const isAll = names.some((name) => EVERYTHING.includes(name));
   const isUsual = names.length === 0 || names.includes('default');
@@ -324,7 +324,7 @@ function kvorumFields({ server, store }: Call, status: ClusterStatus): Fields {
     ['kvorum_version', KVORUM_VERSION],
     ['cluster_id', clusterId],
     ['node_id', self],
-    ['node_name', store.nodeName(self)],
+    ['node_name', store.cluster.nodeName(self)],
     ['http_address', own?.httpAddress ?? ''],
     ['epoch', epoch],
     ['members', members.length],

@@ -105,7 +105,7 @@ export async function nodeOfClient(store: Store, id: number): Promise<string | u
 /** Answers another server; undefined if it asks about something else. Throws BAD_BYTES. */
 export function answerAboutClients(
   server: Server,
-  store: Pick<Store, 'nodeName' | 'status'>,
+  store: Pick<Store, 'cluster'>,
   question: Buffer,
 ): Buffer | undefined {
   const r = new ByteReader(question);
@@ -116,7 +116,7 @@ export function answerAboutClients(
   if (kind === FIND_CLIENT) {
     const id = r.varint();
     const isHere = sessions.some((session) => session.id === id);
-    if (isHere) w.bytes(Buffer.from(store.nodeName(store.status().self)));
+    if (isHere) w.bytes(Buffer.from(store.cluster.nodeName(store.cluster.status().self)));
     return w.view();
   }
   const words: Buffer[] = [];

@@ -303,12 +303,13 @@ export class StagedStore implements Store {
   keyFigures: Store['keyFigures'] = () => this.#store.keyFigures();
   countKeysInSlot: Store['countKeysInSlot'] = (...at) => this.#store.countKeysInSlot(...at);
   explain: Store['explain'] = (keyspace, key) => this.#store.explain(keyspace, key);
-  route: Store['route'] = (...at) => this.#store.route(...at);
-  status: Store['status'] = () => this.#store.status();
-  ownersTag: Store['ownersTag'] = () => this.#store.ownersTag();
-  heirs: Store['heirs'] = () => this.#store.heirs();
-  nodeName: Store['nodeName'] = (id) => this.#store.nodeName(id);
-  nodeDataCenter: Store['nodeDataCenter'] = (id) => this.#store.nodeDataCenter(id);
+
+  nodeName: Store['nodeName'] = (id) => this.cluster.nodeName(id);
+
+  get cluster(): Store['cluster'] {
+    return this.#store.cluster;
+  }
+
   wallMs: Store['wallMs'] = () => this.#store.wallMs();
 }
 

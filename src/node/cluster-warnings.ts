@@ -1,0 +1,142 @@
+// Finds the problems that an operator should know about although requests are still served: wrong
+// clocks, keyspaces that differ between nodes, and missing replicas.
+
+import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
+import {
+  isPlainDatabase,
+  type Keyspace,
+  keyspaceNumbered,
+} from '../replication/protocol/keyspace.ts';
+import type { PlacedTopology } from '../topology/topology.ts';
+import { memberStatus } from './cluster-info.ts';
+import type { ClusterMap } from './cluster-map.ts';
+import { isClockOff } from './common-time.ts';
+import type { ClusterWarning, MemberStatus } from './status.ts';
+
+/** Nodes that start together have compared their copies by then. */
+const FIRST_COMPARISON_MS = 10_000;
+/** For how long operators are told of a lost member that was heard. It calls more often. */
+const STRAY_MS = 30_000;
+
+export function clusterWarnings(map: ClusterMap): ClusterWarning[] {
+  const members = map.present.map((index) => memberStatus(map, index));
+  const sinceMs = map.clock.monotonicMs() - STRAY_MS;
+  const strays = [...map.lostHeardMs].filter(([, heardMs]) => heardMs >= sinceMs);
+  return [
+    ...strays.map(([index]) => strayWarning(map.nameOf(index))),
+    ...warningsOf({ self: map.self, members, keyspaces: map.topology.keyspaces }),
+    ...redundancyWarnings(map),
+    ...rebuildWarnings(map),
+  ];
+}
+
+function redundancyWarnings(map: ClusterMap): ClusterWarning[] {
+  const { members, topology } = map;
+  const short = copyWarnings(topology);
+  const hasFormerMembers = map.present.length < members.length;
+  const warnings = hasFormerMembers ? short.map(asGivenUp) : [];
+  // A node that has always been alone is meant to be. Status says that it has the only copy.
+  if (!hasFormerMembers && members.length > 1) warnings.push(...short);
+  for (const index of topology.slotHolders.filter((member) => map.isLost(member))) {
+    const name = map.nameOf(index);
+    const fix = 'keep the other nodes up until its slots have moved';
+    const message = `the copies on ${name} are lost: ${fix}`;
+    warnings.push({ kind: 'copies-given-up', name, message });
+  }
+  return warnings;
+}
+
+/** Slots that move and the empty replicas of a new cluster are rebuilt without a warning. */
+function rebuildWarnings(map: ClusterMap): ClusterWarning[] {
+  const isNew = map.clock.monotonicMs() - map.startMs < FIRST_COMPARISON_MS;
+  if (map.topology.placement.moving !== undefined || (isNew && map.startedTogether())) return [];
+  const rebuilding = map.present.filter((member) => {
+    return map.isAlive(member) && map.gossip.heartbeat(member).load.isRebuilding;
+  });
+  return rebuilding.map((index) => {
+    const name = map.nameOf(index);
+    const message = `${name} is rebuilding its copies from the other nodes: keep those running`;
+    return { kind: 'rebuilding', name, message };
+  });
+}
+
+interface Known {
+  readonly self: MemberIndex;
+  readonly members: readonly MemberStatus[];
+  readonly keyspaces: readonly Keyspace[];
+}
+
+const NAMES_MAX = 5;
+
+function warningsOf(known: Known): ClusterWarning[] {
+  const clocks = known.members.flatMap(({ name, health }) => {
+    return clockWarning(name, health.clockAheadMs) ?? [];
+  });
+  const differing = known.members.flatMap(({ health }) => health.keyspacesDiffering);
+  const numbers = [...new Set(differing)].sort((a, b) => a - b);
+  return [...clocks, ...numbers.map((number) => keyspaceWarning(known, number))];
+}
+
+/** It hears nobody, so all that it can say itself is that the others seem down. */
+function strayWarning(name: string): ClusterWarning {
+  const fix = 'stop it and keep its directory, or let it join under another name with a new --data';
+  const message = `${name} runs, but was declared lost, and nobody listens to it: ${fix}`;
+  return { kind: 'lost-node', name, message };
+}
+
+function clockWarning(name: string, aheadMs: number | undefined): ClusterWarning | undefined {
+  if (aheadMs === undefined || !isClockOff(aheadMs)) return undefined;
+  const direction = aheadMs > 0 ? 'ahead of' : 'behind';
+  const apart = `${durationText(Math.abs(aheadMs))} ${direction} the other nodes`;
+  const message = `the clock of ${name} is ${apart}: set it right, and keep it so with NTP`;
+  return { kind: 'clock', name, message };
+}
+
+function keyspaceWarning({ self, members, keyspaces }: Known, number: number): ClusterWarning {
+  const own = keyspaces.find((each) => each.number === number && !isPlainDatabase(each));
+  const others = members.filter(({ health }) => health.keyspacesDiffering.includes(number));
+  const called = own === undefined ? `${number}` : `${number} ("${own.name}")`;
+  const where = `on ${members[self]?.name} as on ${namesOf(others)}`;
+  const fix = 'give all nodes the same [[keyspaces]] and restart them';
+  const message = `keyspace ${called} is not the same ${where}: ${fix}`;
+  return { kind: 'keyspace', name: own?.name ?? String(number), message };
+}
+
+type Copies = Pick<PlacedTopology, 'configured' | 'keyspaces'>;
+
+/** By the name of the keyspace: how many copies it lacks, because no two stand on one host. */
+export function copiesMissing({ configured, keyspaces }: Copies): Map<string, number> {
+  const named = configured.filter((keyspace) => !isPlainDatabase(keyspace));
+  return new Map(
+    named.map(({ name, number, n }) => [name, n - keyspaceNumbered(keyspaces, number).n]),
+  );
+}
+
+/** All keys are served, but from fewer copies than wanted. */
+export function copyWarnings(topology: Copies): ClusterWarning[] {
+  const missing = copiesMissing(topology);
+  const short = topology.configured.filter(({ name }) => (missing.get(name) ?? 0) > 0);
+  const groups = Map.groupBy(short, ({ name, n }) => `${n - (missing.get(name) ?? 0)} of ${n}`);
+  return [...groups].map(([copies, group]) => {
+    const name = namesOf(group);
+    const keys = group.length === missing.size ? 'keys' : `keys of ${name}`;
+    const fix = 'let more nodes join, each on a host of its own';
+    return { kind: 'copies', name, message: `${keys} have ${copies} copies: ${fix}` };
+  });
+}
+
+/** Copies that are missing after members have left are a fault, not a choice of size. */
+function asGivenUp(warning: ClusterWarning): ClusterWarning {
+  return { ...warning, kind: 'copies-given-up' };
+}
+
+function namesOf(named: readonly { readonly name: string }[]): string {
+  const names = named.slice(0, NAMES_MAX).map(({ name }) => name);
+  if (named.length > NAMES_MAX) names.push(`${named.length - NAMES_MAX} more`);
+  return names.join(', ');
+}
+
+function durationText(ms: number): string {
+  const seconds = Math.round(ms / 1_000);
+  return seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+}

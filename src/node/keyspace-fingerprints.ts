@@ -1,0 +1,114 @@
+// Fingerprints of keyspace definitions, which nodes exchange by gossip.
+
+import { crc32 } from '../base/checksum.ts';
+import { NODE_NUMBER_MAX } from '../causality/dot.ts';
+import type { Stamp } from '../membership/gossip-message.ts';
+import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
+import { isPlainDatabase, type Keyspace } from '../replication/protocol/keyspace.ts';
+
+const FIRST_MARKER = NODE_NUMBER_MAX + 1;
+const NONE: readonly number[] = [];
+
+/**
+ * Detects keyspaces that are not configured alike on all nodes. Without this check, one node could
+ * store shopping carts in the keyspace that another takes for its ledger, and nothing would report
+ * it.
+ *
+ * Each node adds a fingerprint of each of its keyspaces to every gossip digest. A fingerprint has
+ * the form of a member's stamp, with a node number that no member can have, since node numbers have
+ * 21 bits. Nodes that do not know fingerprints ignore them, like any stamp of an unknown member:
+ *
+ *     member       2^21 + the number of the keyspace
+ *     generation   the fingerprint
+ *     version      1 if the keyspace is linearizable, otherwise 0
+ *
+ * A keyspace that is linearizable on one node alone is so for all: the others refuse its requests,
+ * and their writes are refused.
+ *
+ * Databases without a configuration of their own are left out: most nodes have no other keyspaces.
+ */
+export class KeyspaceFingerprints {
+  /** The fingerprints of this node, to be added to each of its digests. */
+  readonly stamps: Stamp[] = [];
+  /** The numbers of keyspaces that are linearizable on another node, and not on this one. */
+  overruled: ReadonlySet<number> = new Set();
+  #own: ReadonlyMap<number, number> = new Map();
+  #ownLinearizable: ReadonlySet<number> = new Set();
+  /** By member, the numbers of the keyspaces that it configures differently. */
+  readonly #differing: (readonly number[] | undefined)[] = [];
+  /** By member, the numbers of those that are linearizable there. */
+  readonly #linearizable: (ReadonlySet<number> | undefined)[] = [];
+
+  constructor(keyspaces: readonly Keyspace[]) {
+    this.take(keyspaces);
+  }
+
+  /** Replaces the keyspaces of this node. */
+  take(keyspaces: readonly Keyspace[]): void {
+    this.stamps.length = 0;
+    for (const keyspace of keyspaces) {
+      if (isPlainDatabase(keyspace)) continue;
+      const [member, generation] = [FIRST_MARKER + keyspace.number, fingerprintOf(keyspace)];
+      const version = keyspace.isLinearizable ? 1 : 0;
+      this.stamps.push({ member, generation, version, hasLeft: false });
+    }
+    this.#own = fingerprintsIn(this.stamps);
+    this.#ownLinearizable = linearizableIn(this.stamps);
+    this.#overrule();
+  }
+
+  /** Compares the stamps of a digest from `member`. Earlier releases send no fingerprints. */
+  heard(member: MemberIndex, stamps: readonly Stamp[]): void {
+    const theirs = fingerprintsIn(stamps);
+    if (theirs.size === 0) return;
+    const numbers = new Set([...this.#own.keys(), ...theirs.keys()]);
+    const differing = [...numbers].filter((each) => theirs.get(each) !== this.#own.get(each));
+    this.#differing[member] = differing.sort((a, b) => a - b);
+    this.#linearizable[member] = linearizableIn(stamps);
+    this.#overrule();
+  }
+
+  /** Whether the keyspace is linearizable here, and the member has not said that it is there. */
+  isWeakerOn(member: MemberIndex, number: number): boolean {
+    return this.#ownLinearizable.has(number) && !this.#linearizable[member]?.has(number);
+  }
+
+  /** The members that say that the keyspace is linearizable. */
+  linearizableOn(number: number): readonly MemberIndex[] {
+    return [...this.#linearizable.keys()].filter((each) => this.#linearizable[each]?.has(number));
+  }
+
+  #overrule(): void {
+    const all = this.#linearizable.flatMap((numbers) => [...(numbers ?? [])]);
+    this.overruled = new Set(all.filter((number) => !this.#ownLinearizable.has(number)));
+  }
+
+  differing(member: MemberIndex): readonly number[] {
+    return this.#differing[member] ?? NONE;
+  }
+}
+
+function linearizableIn(stamps: readonly Stamp[]): ReadonlySet<number> {
+  const said = stamps.filter(({ member, version }) => member >= FIRST_MARKER && version > 0);
+  return new Set(said.map(({ member }) => member - FIRST_MARKER));
+}
+
+function fingerprintsIn(stamps: readonly Stamp[]): Map<number, number> {
+  const fingerprints = stamps.filter(({ member }) => member >= FIRST_MARKER);
+  return new Map(fingerprints.map(({ member, generation }) => [member - FIRST_MARKER, generation]));
+}
+
+/**
+ * The fingerprint must be equal on nodes of all releases, so a setting that a later release adds
+ * may enter it only where it differs from the default. The path of a merge module is left out,
+ * because it may differ between nodes.
+ */
+function fingerprintOf({ copies = {}, merge, limits, ...keyspace }: Keyspace): number {
+  const { name, n, r, w, conflictRule, isLinearizable, isSloppy, durability, ttlMs } = keyspace;
+  const { siblingsWarned, siblingsMax, objectBytesMax } = limits;
+  const places = Object.entries(copies).sort(([a], [b]) => (a < b ? -1 : 1));
+  const told = [name, n, places, r, w, conflictRule, merge?.name, merge?.limitMs];
+  const kept = [isSloppy, durability, ttlMs, siblingsWarned, siblingsMax, objectBytesMax];
+  const added = isLinearizable ? ['linearizable'] : [];
+  return crc32(Buffer.from(JSON.stringify([...told, ...kept, ...added])));
+}

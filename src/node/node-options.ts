@@ -1,0 +1,45 @@
+// The options with which a node starts.
+
+import type { UserRecord } from '../access/user.ts';
+import type { Address, ClusterUuid, NodeId } from '../base/ids.ts';
+import type { GossipPresetName } from '../membership/gossip-preset.ts';
+import type { HintLimits } from '../replication/replica/hint-book.ts';
+import type { EngineOptions } from '../storage/open-engine.ts';
+import type { Addresses, PlacedTopology } from '../topology/topology.ts';
+import type { Rejoin } from './identity/rejoin.ts';
+import type { ScalingOptions } from './machines.ts';
+import type { ServerLink } from './server-link.ts';
+
+export interface NodeOptions {
+  readonly topology: PlacedTopology;
+  readonly self: NodeId;
+  /** The UUID that the cluster has told a node that joins. */
+  readonly clusterUuid?: ClusterUuid | undefined;
+  /** Called if the node must be closed, to rejoin its cluster with an empty directory. */
+  readonly onRejoin?: ((rejoin: Rejoin) => void) | undefined;
+  /** Address to listen on for other nodes, if it differs from the peer address in the topology. */
+  readonly peerBind?: Address | undefined;
+  /** Where the node can be reached, if it knows better than the topology. */
+  readonly addresses?: Addresses | undefined;
+  /** Milliseconds after which the outcome of a request is decided without the missing replicas. */
+  readonly requestMs?: number;
+  readonly storage?: EngineOptions;
+  /** Milliseconds between the latest delete in a slot and the purge round that erases it. */
+  readonly purgeRestMs?: number;
+  /** Milliseconds between two comparisons with the other replicas. */
+  readonly antiEntropyMs?: number | undefined;
+  /** Limit for copying whole slots from other nodes; by default there is none. */
+  readonly moveBytesPerSecond?: number | undefined;
+  /** Limits for the hints kept for one other node; see HINT_LIMITS. */
+  readonly hintLimits?: HintLimits | undefined;
+  /** Must be the same on every node. The default is `lan`. */
+  readonly gossip?: GossipPresetName;
+  /** For how long it is busier than the others before it gets fewer slots; Infinity for ever. */
+  readonly relieveAfterMs?: number | undefined;
+  /** Lets the number of nodes follow the traffic. */
+  readonly scaling?: ScalingOptions | undefined;
+  /** Through it the Redis server of this node asks those of others. */
+  readonly servers?: ServerLink;
+  /** Called with the users that the cluster has decided, at the start and after each change. */
+  readonly onUsers?: ((users: readonly UserRecord[]) => void) | undefined;
+}

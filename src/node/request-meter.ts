@@ -1,0 +1,97 @@
+// Admission control and metrics for the client requests that this node coordinates.
+
+import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Clock } from '../host/host.ts';
+import type { Admission, RequestClass } from '../replication/admission.ts';
+import type { ReplicationContext } from '../replication/context.ts';
+import { Histogram, type OutcomeCounts } from './metrics.ts';
+
+/**
+ * Counts the requests of one class by outcome and measures their latency. Each request passes
+ * admission control first; refused requests are not measured.
+ */
+export class RequestMeter<Kind extends string> {
+  readonly counts: OutcomeCounts<Kind | 'error'>;
+  readonly latency = new Histogram();
+  readonly #clock: Clock;
+  readonly #admission: Admission;
+  readonly #class: RequestClass;
+
+  /** `counts`: counters by outcome, all of them zero. */
+  constructor(
+    { clock, admission }: ReplicationContext,
+    requestClass: RequestClass,
+    counts: OutcomeCounts<Kind | 'error'>,
+  ) {
+    this.#clock = clock;
+    this.#admission = admission;
+    this.#class = requestClass;
+    this.counts = counts;
+  }
+
+  /**
+   * Runs `request` and returns, throws or rejects as it does. `bytes` is the size of the value that
+   * the request carries. Throws OVERLOADED.
+   */
+  measure<Outcome extends { readonly kind: Kind }>(
+    bytes: number,
+    request: () => MaybePromise<Outcome>,
+  ): MaybePromise<Outcome> {
+    this.#admission.enter(this.#class, bytes);
+    const startMs = this.#clock.monotonicMs();
+    try {
+      const outcome = request();
+      if (outcome instanceof Promise) return this.#whenEnded(outcome, bytes, startMs);
+      this.#admission.leave(bytes);
+      this.#add(outcome.kind, this.#clock.monotonicMs() - startMs);
+      return outcome;
+    } catch (error) {
+      this.#admission.leave(bytes);
+      this.#add('error', this.#clock.monotonicMs() - startMs);
+      throw error;
+    }
+  }
+
+  /** Begins a request that is part of a batch, and was admitted. */
+  begin(bytes: number): void {
+    this.#admission.enterBatch(bytes);
+  }
+
+  /** Ends `count` requests of a batch, which carried `bytes` together. */
+  end(kind: Kind | 'error', count: number, bytes: number, startMs: number): void {
+    if (count === 0) return;
+    const nowMs = this.#clock.monotonicMs();
+    const tookMs = nowMs - startMs;
+    this.#admission.leaveBatch(count, bytes, tookMs, nowMs);
+    this.counts[kind] += count;
+    this.latency.add(tookMs, count);
+  }
+
+  #whenEnded<Outcome extends { readonly kind: Kind }>(
+    outcome: Promise<Outcome>,
+    bytes: number,
+    startMs: number,
+  ): Promise<Outcome> {
+    return outcome.then(
+      (each) => {
+        this.#ended(each.kind, bytes, startMs);
+        return each;
+      },
+      (error) => {
+        this.#ended('error', bytes, startMs);
+        throw error;
+      },
+    );
+  }
+
+  #ended(kind: Kind | 'error', bytes: number, startMs: number): void {
+    const nowMs = this.#clock.monotonicMs();
+    this.#admission.ended(bytes, nowMs - startMs, nowMs);
+    this.#add(kind, nowMs - startMs);
+  }
+
+  #add(kind: Kind | 'error', tookMs: number): void {
+    this.counts[kind] += 1;
+    this.latency.add(tookMs);
+  }
+}

@@ -1,0 +1,82 @@
+// Loads what a node keeps in its data directory besides keys: the topology, hints, purge watermarks
+// and the state of rebuilds.
+
+import { KvorumError } from '../base/errors.ts';
+import type { Slot } from '../base/ids.ts';
+import type { Host } from '../host/host.ts';
+import type { BaseContext, ReplicaContext } from '../replication/context.ts';
+import { HintBook, type HintLimits } from '../replication/replica/hint-book.ts';
+import { OwnActor } from '../replication/replica/own-actor.ts';
+import { PURGE_KEYSPACE } from '../replication/replica/purge-watermarks.ts';
+import { RebuildState } from '../replication/replica/rebuild-state.ts';
+import { loadPurgeState } from '../replication/tombstone-gc/tombstone-collector.ts';
+import type { Engine } from '../storage/engine.ts';
+import { copiesOf, refuseOtherCopies } from '../topology/keyspace-copies.ts';
+import { PlacedTopology } from '../topology/topology.ts';
+import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
+import type { ClusterMap } from './cluster-map.ts';
+
+/**
+ * The topology that the directory follows. At first that is the configured one, or for a node that
+ * joins the one that it has got from the cluster. Rejects with BAD_OPTION if the configured
+ * keyspaces have other numbers of copies.
+ */
+export async function followedTopology(
+  engine: Engine,
+  configured: PlacedTopology,
+): Promise<PlacedTopology> {
+  const { identity } = engine;
+  if (identity.topology === undefined) {
+    if (configured.epoch > 1) await engine.followTopology(encodeTopology(configured));
+    return configured;
+  }
+  const agreed = decodeTopology(identity.topology);
+  refuseOtherCopies(agreed.copies ?? configured.copies, copiesOf(configured.configured));
+  return new PlacedTopology({ ...agreed, keyspaces: configured.configured });
+}
+
+export function baseContext(
+  { clock, log, random }: Host,
+  map: ClusterMap,
+  engine: Engine,
+  requestMs: number,
+): BaseContext {
+  const { keyspaces } = map.topology;
+  const digestSeed = map.clusterTag;
+  return { clock, log, random, engine, view: map, keyspaces, requestMs, digestSeed };
+}
+
+/** Loads what the node remembers beside its copies. Rejects as Engine.scan. */
+export async function loadContext(
+  context: BaseContext,
+  hintLimits: HintLimits | undefined,
+): Promise<ReplicaContext> {
+  const { engine, view } = context;
+  const hints = new HintBook(context, hintLimits);
+  await hints.load();
+  const { unreadable, ...purging } = await loadPurgeState(context);
+  const rebuild = new RebuildState(context);
+  await rebuild.load();
+  forgetUnreadableTerms(context, rebuild, unreadable);
+  const actor = new OwnActor(engine, view.nodeNumber(view.self), rebuild);
+  return { ...context, ...purging, hints, rebuild, actor };
+}
+
+/** Where a promise of this node is unreadable, it has no vote before it was rebuilt. */
+function forgetUnreadableTerms(
+  { engine, keyspaces, view }: BaseContext,
+  rebuild: RebuildState,
+  unreadable: ReadonlySet<Slot>,
+): void {
+  const slots = [...engine.damagedSlots(PURGE_KEYSPACE).union(unreadable)];
+  if (slots.length === 0) return;
+  for (const { isLinearizable, number } of keyspaces) {
+    if (!isLinearizable) continue;
+    try {
+      rebuild.begin(view.keyspace(number), slots);
+    } catch (error) {
+      // The disk is full: the slots have no vote all the same, and the next start finds them again.
+      if (!(error instanceof KvorumError)) throw error;
+    }
+  }
+}
