@@ -25,7 +25,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'writes need only W of the old primaries while a slot moves',
-    file: 'src/replication/coordinator.ts',
+    file: 'src/replication/request-placement.ts',
     text: '    if (other === undefined) return need;\n    const { w } = request;',
     becomes: '    if (other !== null) return need;\n    const { w } = request;',
     faultProfile: ['hasMoves', 'hasSlowNetwork'],
