@@ -1,51 +1,42 @@
-// Writes figures into docs/benchmarks.md. Each bench with --write replaces its own section, so that
-// no figure is typed by hand. A section is between two comments:
+// Writes results into docs/benchmarks.md. With --write, a benchmark replaces its own section, or
+// appends it if the page has none. A section lies between two comments:
 //
-//   <!-- begin engine 1000000 -->
-//   ## Its title … command, time and machine … the printed tables
+//   <!-- begin commands -->
+//   ## The title, then the command, the date, the machine and the tables
 //   <!-- end -->
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { loadNow, machineLine } from './machine.ts';
+import { describeMachine } from './machine.ts';
 
 const PAGE = fileURLToPath(new URL('../docs/benchmarks.md', import.meta.url));
 const END = '<!-- end -->';
-const BUSY = 'The machine was not at rest in the minute before, so times may be too high.';
 
 export interface Section {
-  /** Identifies the section: a later run of the same measurement replaces it. */
+  /** Identifies the section, so that a later run of the same benchmark replaces it. */
   readonly name: string;
   readonly title: string;
-  /** The command after `npm run`, with the options that matter. */
+  /** The arguments of `npm run` that reproduce the results. */
   readonly command: string;
   readonly lines: readonly string[];
-  /** Text or picture before the tables. */
+  /** Markdown that precedes the lines. */
   readonly preface?: string;
   /** Whether `lines` are Markdown; by default they are preformatted text. */
   readonly isMarkdown?: boolean;
 }
 
-/** Notes the load of the machine at the start of a run, and writes it with the figures. */
 export class FiguresPage {
-  readonly #loadBefore = loadNow();
-
   write(section: Section): void {
     const page = readFileSync(PAGE, 'utf8');
     writeFileSync(PAGE, withSection(page, section.name, this.format(section)));
   }
 
   format({ title, command, lines, preface, isMarkdown }: Section): string {
-    const load = `load average ${this.#loadBefore} before, ${loadNow()} after`;
-    const isBusy = Number(this.#loadBefore) > availableParallelism();
     return [
       `## ${title}`,
       '',
-      `\`npm run ${command}\`, ${new Date().toISOString().slice(0, 10)}, ${load}.`,
-      `${machineLine()}.`,
-      ...(isBusy ? [BUSY] : []),
+      `\`npm run ${command}\`, ${new Date().toISOString().slice(0, 10)}: ${describeMachine()}.`,
       '',
       ...(preface === undefined ? [] : [preface, '']),
       ...(isMarkdown ? lines : ['```', ...lines.map((line) => line.trimEnd()), '```']),
@@ -53,15 +44,15 @@ export class FiguresPage {
   }
 }
 
-interface TimedPart extends Pick<Section, 'name' | 'title'> {
+interface TimedBenchmark extends Pick<Section, 'name' | 'title'> {
   readonly help: string;
   readonly seconds: string;
   measure(seconds: number): Promise<readonly string[]>;
 }
 
-/** Runs a bench whose options are `--seconds` and `--write`. */
+/** Runs a benchmark whose only options are `--seconds` and `--write`. */
 export async function runTimed(
-  { help, measure, name, seconds, title }: TimedPart,
+  { help, measure, name, seconds, title }: TimedBenchmark,
   print: (line: string) => void,
   args: readonly string[] = [],
 ): Promise<void> {
@@ -74,14 +65,14 @@ export async function runTimed(
     },
   });
   if (values.help) return print(help);
-  const page = new FiguresPage();
   const lines = await measure(Number(values.seconds));
   for (const line of lines) print(line);
   if (!values.write) return;
-  page.write({ name, title, command: `bench -- ${name} --seconds ${values.seconds}`, lines });
+  const command = `bench -- ${name} --seconds ${values.seconds}`;
+  new FiguresPage().write({ name, title, command, lines });
 }
 
-/** Returns `page` with the section replaced, or added at the end. */
+/** Returns `page` with the named section replaced, or appended if it is missing. */
 export function withSection(page: string, name: string, text: string): string {
   const start = `<!-- begin ${name} -->`;
   const section = `${start}\n${text}\n${END}`;

@@ -1,30 +1,34 @@
-// Describes the machine for readers of the figures.
+// Describes the machine and the measured program, as the conditions of a benchmark.
 
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { cpus, loadavg, release, totalmem, type } from 'node:os';
+import { readFileSync, statfsSync } from 'node:fs';
+import { cpus, loadavg, release, tmpdir, totalmem, type } from 'node:os';
 
 const GIB = 1024 ** 3;
+/** The file system type that Linux reports for tmpfs. */
+const TMPFS = 0x0102_1994;
+/** Read once, because later values include the load of the benchmarks themselves. */
+const LOAD_AT_START = (loadavg()[0] as number).toFixed(1);
 
-/** `8 × Processor X, 24 GiB, Linux 6.1, Node.js 26.10.0, Kvorum 0.1.0 (1a2b3c4)`. */
-export function machineLine(): string {
-  const all = cpus();
-  const model = all[0]?.model.trim() ?? 'unknown processor';
-  const memory = `${Math.round(totalmem() / GIB)} GiB`;
-  const versions = `Node.js ${process.versions.node}, Kvorum ${ownVersion()}`;
-  return `${all.length} × ${model}, ${memory}, ${type()} ${release()}, ${versions}`;
+/** For example `8 × Processor X, 24 GiB, Linux 6.1, Node.js 26.10.0, Kvorum 0.1.0 (1a2b3c4), …`. */
+export function describeMachine(): string {
+  const processors = cpus();
+  return [
+    `${processors.length} × ${processors[0]?.model.trim() ?? 'unknown processor'}`,
+    `${Math.round(totalmem() / GIB)} GiB`,
+    `${type()} ${release()}`,
+    `Node.js ${process.versions.node}`,
+    `Kvorum ${describeProgram()}`,
+    `load average ${LOAD_AT_START} at the start`,
+    ...(statfsSync(tmpdir()).type === TMPFS ? ['data on tmpfs, where a sync costs nothing'] : []),
+  ].join(', ');
 }
 
-/** Load average of the last minute, with the processes of the bench. */
-export function loadNow(): string {
-  return (loadavg()[0] as number).toFixed(1);
-}
-
-function ownVersion(): string {
+function describeProgram(): string {
   const program = process.env.KVORUM_BENCH_PROGRAM;
   if (program !== undefined) return `from ${program}`;
-  const page = readFileSync(new URL('../package.json', import.meta.url), 'utf8');
-  const { version } = JSON.parse(page) as { version: string };
+  const manifest = readFileSync(new URL('../package.json', import.meta.url), 'utf8');
+  const { version } = JSON.parse(manifest) as { version: string };
   try {
     const args = ['rev-parse', '--short', 'HEAD'];
     const cwd = import.meta.dirname;

@@ -5,18 +5,25 @@ import { fileURLToPath } from 'node:url';
 
 const MAIN = fileURLToPath(new URL('main.ts', import.meta.url));
 
-test('each part tells its options, and refuses others', () => {
-  // No part starts a node here, so nothing has to be built.
-  const env = { ...process.env, TESTED_PROGRAM: 'none' };
-  const run = (...args: readonly string[]) => {
-    return spawnSync(process.execPath, [MAIN, ...args], { encoding: 'utf8', env });
-  };
-  const { status, stdout, stderr } = run('ring', 'versions', 'slow', '--help');
+function run(...args: readonly string[]) {
+  // These commands start no server, so they need neither a build nor Valkey.
+  const env = { ...process.env, CI: '', TESTED_PROGRAM: 'none', TEST_TOOL_VALKEY9: 'none' };
+  return spawnSync(process.execPath, [MAIN, ...args], { encoding: 'utf8', env });
+}
+
+test('each benchmark lists its options', () => {
+  const { status, stdout, stderr } = run('ring', 'versions', 'slow', 'soak', '--help');
   equal(status, 0, stderr);
   match(stdout, /^npm run bench -- ring\n[\s\S]*^npm run bench -- versions \[--write\]\n/m);
   match(stdout, /^npm run bench -- slow\n {2}--rate/m);
-  const refused = run('slow', 'ring', '--second', '3');
-  equal(refused.status, 2);
-  match(refused.stderr, /^Unknown option '--second'.*\nnpm run bench -- slow --help lists/);
-  match(refused.stderr, /npm run bench -- ring --help lists/);
+  match(stdout, /^ {2}--minutes 30 /m);
+});
+
+test('unknown options, invalid values and a missing Valkey are explained', () => {
+  const { status, stderr } = run('slow', 'ring', 'commands', 'soak', '--minutes', 'ten');
+  equal(status, 2);
+  match(stderr, /^Unknown option '--minutes'.*\nnpm run bench -- slow --help lists/);
+  match(stderr, /npm run bench -- ring --help lists/);
+  match(stderr, /Valkey 9 was not found\. Install/);
+  match(stderr, /--minutes must be a positive number, not "ten"/);
 });

@@ -7,6 +7,9 @@
 // Absolute figures depend on the machine and its load, so ratios within a run are more reliable.
 
 import './measured-program.ts';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { KvorumError, messageOf } from '../src/base/errors.ts';
 import { run as antiEntropy } from './anti-entropy.ts';
@@ -88,12 +91,20 @@ if (unknown !== undefined) {
 } else if (names.length === 0 && options.includes('--help')) {
   console.log(help());
 } else {
-  // The exit handlers stop the servers; they do not run if a signal terminates the process.
-  process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));
+  cleanUpOnExit();
   for (const name of names.length > 0 ? names : Object.keys(STANDARD)) {
     await runBenchmark(name, BENCHMARKS.get(name) as Benchmark);
     console.log();
   }
+}
+
+/** Stops the servers and deletes their data even if the run is interrupted. */
+function cleanUpOnExit(): void {
+  const directory = mkdtempSync(join(tmpdir(), 'kvorum-bench-'));
+  process.env.TMPDIR = directory;
+  process.on('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
+  // Exit handlers, which also kill the servers, do not run if a signal terminates the process.
+  process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));
 }
 
 function onCluster(benchmark: ClusterBenchmark, summary: string): Benchmark {

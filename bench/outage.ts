@@ -14,7 +14,7 @@ import { metricsOf } from '../test/node-metrics.ts';
 import { until } from '../test/until.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
-import { loadNow, machineLine } from './machine.ts';
+import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- outage
   --rate 1500        requests a second, half of them reads
@@ -42,7 +42,7 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   if (values.help) return print(HELP);
   const page = new FiguresPage();
   const [rate, outage] = [Number(values.rate), Number(values.outage)];
-  print(`${machineLine()}; ${loadNow()} processes wanted it when this began`);
+  print(describeMachine());
   const lines: string[] = [];
   const say = (line: string) => {
     lines.push(line);

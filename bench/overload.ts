@@ -21,7 +21,7 @@ import { metricsOf } from '../test/node-metrics.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
 import type { LoadFigures } from './load/load-figures.ts';
-import { loadNow, machineLine } from './machine.ts';
+import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- overload
   --seconds 8        of each phase
@@ -59,7 +59,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
   });
   if (values.help) return print(HELP);
   const page = new FiguresPage();
-  print(`${machineLine()}; ${loadNow()} processes wanted it when this began`);
+  print(describeMachine());
   const lines: string[] = [];
   const say = (line: string) => {
     print(line);

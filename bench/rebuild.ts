@@ -15,7 +15,7 @@ import { type RunningCluster, type RunningNode, startCluster } from '../test/clu
 import { metricsOf } from '../test/node-metrics.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, runLoad } from './load/background-load.ts';
-import { loadNow, machineLine } from './machine.ts';
+import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- rebuild
   --keys 1000000     in a cluster of three
@@ -46,7 +46,7 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   if (values.help) return print(HELP);
   const page = new FiguresPage();
   const [keys, bytes, rate] = [values.keys, values.bytes, values.rate].map(Number) as Numbers;
-  print(`${machineLine()}; ${loadNow()} processes wanted it when this began`);
+  print(describeMachine());
   const lines: string[] = [];
   const say = (line: string) => {
     lines.push(line);

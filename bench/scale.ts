@@ -16,7 +16,7 @@ import { BulkLoad } from '../test/bulk-load.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, runLoad } from './load/background-load.ts';
-import { loadNow, machineLine } from './machine.ts';
+import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- scale
   --keys 1000000     of 100 bytes
@@ -51,7 +51,7 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   if (values.help) return print(HELP);
   const page = new FiguresPage();
   const [keys, after] = [Number(values.keys), Number(values.after)];
-  print(`${machineLine()}; ${loadNow()} processes wanted it when this began`);
+  print(describeMachine());
   const lines: string[] = [];
   const say = (what: string, figure: string) => {
     const line = what.padEnd(56) + figure.padStart(36);

@@ -13,7 +13,7 @@ import { type RunningCluster, type RunningNode, startCluster } from '../test/clu
 import { metricsOf } from '../test/node-metrics.ts';
 import { fillKeys, type LoadKind, type LoadResult, runLoad } from './load/background-load.ts';
 import type { LoadFigures } from './load/load-figures.ts';
-import { loadNow, machineLine } from './machine.ts';
+import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- slow
   --rate 2000        requests a second, half of them reads
@@ -34,7 +34,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
     },
   });
   if (values.help) return print(HELP);
-  print(`${machineLine()}; ${loadNow()} processes wanted it when this began`);
+  print(describeMachine());
   print(`${values.rate} requests a second from the same cores, half of them reads`);
   const cluster = await startCluster({ nodes: 3 });
   try {

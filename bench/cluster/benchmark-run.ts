@@ -2,14 +2,13 @@
 // rounds, report failed operations and wrong replies, and stop the systems.
 
 import { showProgress } from '../../bin/progress.js';
-import { SimRandom } from '../../sim/sim-random.ts';
 import { FiguresPage } from '../figures-page.ts';
 import { type ClosedLoopOptions, runClosedLoop } from '../load/closed-loop.ts';
 import type { LoadFigures } from '../load/load-figures.ts';
 import type { Workload } from '../load/request.ts';
-import type { Random } from '../workloads/distributions.ts';
 import { MixedCommands } from '../workloads/mixed-commands.ts';
 import { Records } from '../workloads/records.ts';
+import { seededRandom } from '../workloads/seeded-random.ts';
 import { VALUE_BYTES_MAX, VALUE_BYTES_MIN } from '../workloads/values.ts';
 import { code, fixed } from './markdown.ts';
 import { Measurement } from './measurement.ts';
@@ -41,6 +40,7 @@ export async function runClusterBenchmark(
   const options = new Options(benchmark.defaults, args);
   if (options.isHelp) return print([`npm run bench -- ${name}`, ...options.helpLines].join('\n'));
   for (const option of options.unused) console.error(`${name} does not use --${option}`);
+  options.validate();
   const page = new FiguresPage();
   const run = new BenchmarkRun(options);
   const endProgress = showProgress(name, () => run.activity);
@@ -59,12 +59,6 @@ export async function runClusterBenchmark(
   if (!run.hasWrongReplies) return;
   console.error(`${name}: a server returned wrong replies`);
   process.exitCode = 1;
-}
-
-/** Every system gets the same stream of random numbers for the same purpose. */
-export function seededRandom(purpose: string): Random {
-  const random = new SimRandom(purpose);
-  return () => random.u32() / 2 ** 32;
 }
 
 export class BenchmarkRun {

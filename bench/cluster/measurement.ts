@@ -39,7 +39,7 @@ export class Measurement {
     const halfRange = (Math.max(...this.#rates) - Math.min(...this.#rates)) / 2;
     return [
       fixed(this.rate),
-      this.#rates.length > 1 ? `${fixed((100 * halfRange) / this.rate)} %` : '–',
+      this.#rates.length > 1 && this.rate > 0 ? `${fixed((100 * halfRange) / this.rate)} %` : '–',
       fixed(figures.quantileMs(0.5), 1),
       fixed(figures.quantileMs(0.99), 1),
       fixed((1_000 * this.#serverMs) / figures.done, 1),

@@ -73,6 +73,13 @@ export class Options {
       .map(([name, value]) => `--${name} ${value}`);
   }
 
+  /** Checks the options that are first needed long after the servers have started. */
+  validate(): void {
+    const declared = (...names: OptionName[]) => names.filter((name) => name in this.#defaults);
+    for (const name of declared('keys', 'connections', 'pipeline', 'rounds')) this.integer(name);
+    for (const name of declared('seconds', 'age-seconds')) this.positive(name);
+  }
+
   text(name: OptionName): string {
     const fallback = this.#defaults[name];
     if (fallback === undefined) throw new Error(`the benchmark does not declare --${name}`);

@@ -3,8 +3,9 @@
 
 import { LoadFigures } from '../load/load-figures.ts';
 import { runOpenLoop } from '../load/open-loop.ts';
+import { seededRandom } from '../workloads/seeded-random.ts';
 import { SessionWorkload } from '../workloads/sessions.ts';
-import { type BenchmarkRun, type ClusterBenchmark, seededRandom } from './benchmark-run.ts';
+import type { BenchmarkRun, ClusterBenchmark } from './benchmark-run.ts';
 import { fixed, megabytes, table } from './markdown.ts';
 import type { System } from './systems.ts';
 

@@ -69,7 +69,7 @@ export class Records {
     return { ...this.write(id), onFailure: () => this.#failedInserts.push(id) };
   }
 
-  /** Without `onMiss`, a missing record is a wrong reply. The callbacks may continue the operation. */
+  /** Without `onMiss`, a missing record is a wrong reply. A callback may return a next request. */
   read(id: number, onHit?: () => Request | undefined, onMiss?: () => Request): Request {
     const key = this.#prefix + id;
     const oldest = this.#oldest[id] as number;
