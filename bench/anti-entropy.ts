@@ -5,7 +5,7 @@
 //
 // Two storage engines on the disk of this machine, each with a replica and one side of the
 // comparison. Their messages are encoded, decoded and counted as on the wire, but cross no socket.
-// Processor time is that of both sides with all their threads. The differing keys are new versions
+// CPU time is that of both sides with all their threads. The differing keys are new versions
 // on one side only, spread over all slots.
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -42,8 +42,8 @@ type Print = (line: string) => void;
 const DIFFERING = [0, 1, 10, 1_000, 100_000];
 const VALUE = Buffer.alloc(100, 'v');
 const KEYSPACE = DEFAULT_KEYSPACE;
-const UPKEEP_WRITES = 5_000_000;
-/** Size of a key, the least that any reconciliation must send for it. */
+const DIGEST_UPDATES = 5_000_000;
+/** The size of a key, which any reconciliation must send at least once. */
 const KEY_BYTES = 16;
 
 interface OpenSide {
@@ -52,9 +52,9 @@ interface OpenSide {
 }
 
 async function openSide(directory: string, self: number): Promise<OpenSide> {
-  const own = join(directory, String(self));
-  const jobs = nodeJobs({ directory: own, modules: STORAGE_JOBS });
-  const disk = await openNodeDisk(own);
+  const sideDirectory = join(directory, String(self));
+  const jobs = nodeJobs({ directory: sideDirectory, modules: STORAGE_JOBS });
+  const disk = await openNodeDisk(sideDirectory);
   const host = { disk, jobs, clock: nodeClock(), log: silentLog, random: nodeRandom() };
   const owner = {
     clusterId: 'ae'.repeat(16) as ClusterId,
@@ -78,25 +78,25 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-bench-'));
   const sides = [await openSide(directory, 0), await openSide(directory, 1)] as const;
   // Timers of a node do not keep a process alive.
-  const alive = setInterval(() => {}, 1_000);
+  const keepAlive = setInterval(() => {}, 1_000);
   try {
-    const lines = await measured(sides[0].side, sides[1].side, keys);
+    const lines = await measure(sides[0].side, sides[1].side, keys);
     for (const line of lines) print(line);
     if (!values.write) return;
-    const title = 'Anti-entropy: to find and level what differs';
+    const title = 'Anti-entropy: finding and repairing differences';
     const command = `bench -- anti-entropy --keys ${keys}`;
     page.write({ name: 'anti-entropy', title, command, lines });
   } finally {
-    clearInterval(alive);
+    clearInterval(keepAlive);
     await Promise.all(sides.map((each) => each.close()));
     await rm(directory, { recursive: true });
   }
 }
 
-async function measured(one: Side, two: Side, keys: number): Promise<string[]> {
+async function measure(local: Side, remote: Side, keys: number): Promise<string[]> {
   let filled = 0;
   const end = showProgress('anti-entropy', () => `${count(filled)} keys written`);
-  for (const side of [one, two]) {
+  for (const side of [local, remote]) {
     for (let n = 0; n < keys; n++) {
       const { sequence } = await write(side, n, 1);
       filled += 1;
@@ -104,53 +104,53 @@ async function measured(one: Side, two: Side, keys: number): Promise<string[]> {
     }
   }
   end('written');
-  two.meet(one);
+  remote.meet(local);
   const listing = process.cpuUsage();
-  const listed = await listBytes(one);
+  const listed = await listBytes(local);
   const listSeconds = cpuSeconds(listing);
   const titles = ['bytes', 'slots', 'keys', 'objects', 'of the list'];
   const lines = [
     `two replicas of ${count(keys)} keys of ${KEY_BYTES} bytes; the list of all keys and versions`,
-    `of one has ${count(listed)} bytes, and takes ${listSeconds} s of CPU to make`,
+    `of a replica has ${count(listed)} bytes, and takes ${listSeconds} s of CPU time to build`,
     '',
     row('differ', [...titles, 'messages', 'CPU, s', 'time, s']),
   ];
   for (const [round, differing] of DIFFERING.entries()) {
     if (differing > keys) continue;
     for (let i = 0; i < differing; i++)
-      await write(one, Math.floor((i * keys) / differing), round + 2);
-    lines.push(row(count(differing), await levelled(one, two, listed)));
+      await write(local, Math.floor((i * keys) / differing), round + 2);
+    lines.push(row(count(differing), await measureRepair(local, remote, listed)));
   }
   return [
     ...lines,
     '',
-    `what each write pays to keep the digests: ${upkeepNs(UPKEEP_WRITES).toFixed(0)} ns`,
-    'bytes to find slots, to find keys in them, and of the objects: of 100 bytes and their context',
+    `digest maintenance per write: ${measureDigestUpdateNs(DIGEST_UPDATES).toFixed(0)} ns`,
+    'slots, keys, objects: the bytes to find differing slots, to find their keys, and to copy them',
   ];
 }
 
 /** Nanoseconds to update the digests of a key and of its slot. */
-function upkeepNs(writes: number): number {
+function measureDigestUpdateNs(writes: number): number {
   const digests = new SlotDigests();
   const keys = Array.from({ length: 1_024 }, (_, n) => keyAt(n));
-  const known = (counter: number): VersionVector => [{ actor: actorOf(9, 1), counter }];
-  const [before, after] = [known(1), known(2)];
-  const fromMs = performance.now();
+  const contextAt = (counter: number): VersionVector => [{ actor: actorOf(9, 1), counter }];
+  const [before, after] = [contextAt(1), contextAt(2)];
+  const startMs = performance.now();
   for (let n = 0; n < writes; n++) {
     const at = keys[n % keys.length] as KeyAt;
     const { high, low } = digestChange(7, at, before, after);
     digests.fold(at, high, low);
   }
-  return ((performance.now() - fromMs) * 1e6) / writes;
+  return ((performance.now() - startMs) * 1e6) / writes;
 }
 
-/** Repairs all differences, and returns the cells of a table row: what that took. */
-async function levelled(one: Side, two: Side, listed: number): Promise<string[]> {
+/** Repairs all differences, and returns the cost as the cells of a table row. */
+async function measureRepair(local: Side, remote: Side, listed: number): Promise<string[]> {
   const traffic = new Traffic();
-  one.traffic = traffic;
-  const fromMs = performance.now();
+  local.traffic = traffic;
+  const startMs = performance.now();
   const cpu = process.cpuUsage();
-  await level(one, two);
+  await repair(local, remote);
   const seconds = cpuSeconds(cpu);
   const bytes = [
     traffic.bytes,
@@ -163,27 +163,27 @@ async function levelled(one: Side, two: Side, listed: number): Promise<string[]>
     `${((100 * traffic.bytes) / listed).toFixed(3)} %`,
     count(traffic.messages),
     seconds,
-    ((performance.now() - fromMs) / 1_000).toFixed(2),
+    ((performance.now() - startMs) / 1_000).toFixed(2),
   ];
 }
 
-/** Processor time of all threads since `since`. */
+/** CPU time of all threads since `since`. */
 function cpuSeconds(since: NodeJS.CpuUsage): string {
   const { user, system } = process.cpuUsage(since);
   return ((user + system) / 1e6).toFixed(2);
 }
 
-/** Compares until both sides are equal. */
-async function level(one: Side, two: Side): Promise<void> {
-  const comparing = new AntiEntropy(one.context, one.meet(two), { periodMs: 1 });
+/** Runs anti-entropy until both replicas are in sync. */
+async function repair(local: Side, remote: Side): Promise<void> {
+  const antiEntropy = new AntiEntropy(local.context, local.meet(remote), { periodMs: 1 });
   const sinceMs = Date.now();
-  comparing.start();
+  antiEntropy.start();
   for (;;) {
-    const state = comparing.states.get(1);
+    const state = antiEntropy.states.get(1);
     if (state !== undefined && state.inSyncMs >= sinceMs) break;
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
-  comparing.close();
+  antiEntropy.close();
 }
 
 /** Writes key `n` as node 1 would, each time with the context of its previous write. */
@@ -210,9 +210,9 @@ async function listBytes(side: Side): Promise<number> {
   };
   while (from !== undefined) {
     const listing = await listOwnKeys(side.context, { ...request, from, toSlot });
-    const w = new ByteWriter();
-    writeReply(w, listing);
-    bytes += w.length + FRAME_BYTES;
+    const writer = new ByteWriter();
+    writeReply(writer, listing);
+    bytes += writer.length + FRAME_BYTES;
     from = listing.next;
   }
   return bytes;

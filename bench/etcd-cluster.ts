@@ -1,6 +1,6 @@
-// Runs three members of etcd for a bench, and speaks to them as their own clients do: gRPC, which
-// is HTTP/2 with messages in the format of protocol buffers. The few messages needed are written
-// by hand. Debian and others have etcd in the package etcd-server.
+// Runs three members of etcd for a benchmark, and calls them over gRPC (Protocol Buffers over
+// HTTP/2), as etcd's own clients do. The few messages needed are encoded by hand. Debian provides
+// etcd in the package etcd-server.
 
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,7 +28,7 @@ export class EtcdCluster {
   readonly #directory: string;
   readonly #members: ChildProcess[] = [];
 
-  /** Resolves when it answers. */
+  /** Resolves when the cluster accepts writes. */
   static async start(): Promise<EtcdCluster> {
     const first = await freePorts(MEMBERS);
     const cluster = new EtcdCluster(first, await mkdtemp(join(tmpdir(), 'etcd-bench-')));
@@ -47,26 +47,21 @@ export class EtcdCluster {
     this.#directory = directory;
   }
 
-  /** On which they speak to each other. */
-  get peerPorts(): number[] {
-    return this.ports.map((port) => port + PEER_OFFSET);
-  }
-
   get pids(): number[] {
     return this.#members.map(({ pid }) => pid as number);
   }
 
-  /** Connected to the leader, which the others would have to ask. */
+  /** Returns a client of the leader, so that no request has to be forwarded. */
   async client(): Promise<EtcdClient> {
     for (const port of this.ports) {
       const client = new EtcdClient(port);
       if (await client.isLeader()) return client;
       await client.close();
     }
-    throw new Error('no member of etcd leads the others');
+    throw new Error('etcd has no leader');
   }
 
-  /** Ends the members and removes their data. */
+  /** Stops the members and deletes their data. */
   async remove(): Promise<void> {
     for (const member of this.#members) {
       if (member.exitCode !== null || member.signalCode !== null) continue;
@@ -78,8 +73,8 @@ export class EtcdCluster {
   }
 
   #spawn(): void {
-    const peerOf = (port: number) => `http://127.0.0.1:${port + PEER_OFFSET}`;
-    const members = this.ports.map((port) => `m${port}=${peerOf(port)}`).join(',');
+    const peerUrl = (port: number) => `http://127.0.0.1:${port + PEER_OFFSET}`;
+    const members = this.ports.map((port) => `m${port}=${peerUrl(port)}`).join(',');
     for (const port of this.ports) {
       const client = `http://127.0.0.1:${port}`;
       const flags = {
@@ -87,8 +82,8 @@ export class EtcdCluster {
         'data-dir': join(this.#directory, `m${port}`),
         'listen-client-urls': client,
         'advertise-client-urls': client,
-        'listen-peer-urls': peerOf(port),
-        'initial-advertise-peer-urls': peerOf(port),
+        'listen-peer-urls': peerUrl(port),
+        'initial-advertise-peer-urls': peerUrl(port),
         'initial-cluster': members,
         logger: 'zap',
         'log-level': 'error',
@@ -103,14 +98,14 @@ export class EtcdCluster {
   }
 
   async #untilReady(): Promise<void> {
-    const lateMs = performance.now() + READY_MS_MAX;
+    const deadlineMs = performance.now() + READY_MS_MAX;
     for (;;) {
       const client = new EtcdClient(this.ports[0] as number);
       try {
         await client.set('ready', 'yes');
         return;
       } catch (error) {
-        if (performance.now() > lateMs) throw error;
+        if (performance.now() > deadlineMs) throw error;
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       } finally {
         await client.close();
@@ -119,7 +114,7 @@ export class EtcdCluster {
   }
 }
 
-/** Such as `etcd 3.4.23`; undefined if it is not installed. */
+/** Returns a text such as `etcd 3.4.23`, or undefined if etcd is not installed. */
 export async function etcdVersion(): Promise<string | undefined> {
   try {
     const { stdout } = await promisify(execFile)('etcd', ['--version']);
@@ -130,8 +125,8 @@ export async function etcdVersion(): Promise<string | undefined> {
 }
 
 /**
- * Has one connection to one member: requests that arrive together cost etcd less than those spread
- * over all members.
+ * Uses one connection to one member, because etcd batches those requests better than requests
+ * that are spread over all members.
  */
 export class EtcdClient implements KeyClient {
   readonly #session: ClientHttp2Session;
@@ -143,44 +138,48 @@ export class EtcdClient implements KeyClient {
 
   /** PutRequest: key = 1, value = 2. */
   set(key: string, value: string): Promise<unknown> {
-    return this.#ask('Put', Buffer.concat([field(1, key), field(2, value)]));
+    return this.#call('Put', Buffer.concat([bytesField(1, key), bytesField(2, value)]));
   }
 
   /** RangeRequest: key = 1. RangeResponse: kvs = 2. KeyValue: value = 5. */
   async get(key: string): Promise<string | undefined> {
-    const found = fieldIn(await this.#ask('Range', field(1, key)), 2);
-    return found === undefined ? undefined : fieldIn(found, 5)?.toString();
+    const found = findBytes(await this.#call('Range', bytesField(1, key)), 2);
+    return found === undefined ? undefined : findBytes(found, 5)?.toString();
   }
 
   /**
-   * etcd has no counters: its clients read the value, and write the next one on the condition that
-   * nobody came first. Compare: target MOD = 2, key = 3, mod_revision = 6. TxnRequest: compare = 1,
+   * etcd has no counters: its clients read the value, and write the next value if the revision is
+   * unchanged. Compare: target MOD = 2, key = 3, mod_revision = 6. TxnRequest: compare = 1,
    * success = 2, with a request_put = 2. TxnResponse: succeeded = 2. KeyValue: mod_revision = 3.
    */
   async increment(key: string): Promise<void> {
     for (;;) {
-      const found = fieldIn(await this.#ask('Range', field(1, key)), 2);
-      const revision = found === undefined ? 0 : numberIn(found, 3);
-      const value = Number(found && fieldIn(found, 5)) || 0;
-      const compare = Buffer.concat([numberField(2, 2), field(3, key), numberField(6, revision)]);
-      const put = Buffer.concat([field(1, key), field(2, `${value + 1}`)]);
-      const request = Buffer.concat([field(1, compare), field(2, field(2, put))]);
-      if (numberIn(await this.#ask('Txn', request), 2) === 1) return;
+      const found = findBytes(await this.#call('Range', bytesField(1, key)), 2);
+      const revision = found === undefined ? 0 : findNumber(found, 3);
+      const value = Number(found && findBytes(found, 5)) || 0;
+      const compare = Buffer.concat([
+        numberField(2, 2),
+        bytesField(3, key),
+        numberField(6, revision),
+      ]);
+      const put = Buffer.concat([bytesField(1, key), bytesField(2, `${value + 1}`)]);
+      const request = Buffer.concat([bytesField(1, compare), bytesField(2, bytesField(2, put))]);
+      if (findNumber(await this.#call('Txn', request), 2) === 1) return;
     }
   }
 
   /** StatusResponse: header = 1, leader = 4. ResponseHeader: member_id = 2. */
   async isLeader(): Promise<boolean> {
-    const status = await this.#ask('Status', Buffer.alloc(0), 'Maintenance');
-    const header = fieldIn(status, 1);
-    return header !== undefined && numberIn(header, 2) === numberIn(status, 4);
+    const status = await this.#call('Status', Buffer.alloc(0), 'Maintenance');
+    const header = findBytes(status, 1);
+    return header !== undefined && findNumber(header, 2) === findNumber(status, 4);
   }
 
   async close(): Promise<void> {
     this.#session.destroy();
   }
 
-  #ask(method: string, message: Buffer, service = 'KV'): Promise<Buffer> {
+  #call(method: string, message: Buffer, service = 'KV'): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       const stream = this.#session.request({
         [constants.HTTP2_HEADER_METHOD]: 'POST',
@@ -208,36 +207,37 @@ export class EtcdClient implements KeyClient {
 }
 
 const PREFIX_BYTES = 5;
-/** Wire types of protocol buffers: a number, and bytes after their length. */
+/** Wire types of protocol buffers: a varint, and length-delimited bytes. */
 const VARINT = 0;
 const BYTES = 2;
 
-/** A field of bytes, shorter than 128. */
-function field(number: number, content: string | Buffer): Buffer {
+/** Encodes a length-delimited field of fewer than 128 bytes. */
+function bytesField(number: number, content: string | Buffer): Buffer {
   const bytes = Buffer.from(content as string);
   return Buffer.concat([Buffer.from([(number << 3) | BYTES, bytes.length]), bytes]);
 }
 
 function numberField(number: number, value: number): Buffer {
   const bytes = [(number << 3) | VARINT];
-  let left = value;
-  for (; left > 127; left = Math.floor(left / 128)) bytes.push((left % 128) | 128);
-  return Buffer.from([...bytes, left]);
+  let remaining = value;
+  for (; remaining > 127; remaining = Math.floor(remaining / 128))
+    bytes.push((remaining % 128) | 128);
+  return Buffer.from([...bytes, remaining]);
 }
 
-/** The first field of bytes with this number. */
-function fieldIn(message: Buffer, number: number): Buffer | undefined {
-  const found = valueIn(message, number);
+/** Returns the first length-delimited field with this field number. */
+function findBytes(message: Buffer, number: number): Buffer | undefined {
+  const found = findField(message, number);
   return typeof found === 'number' ? undefined : found;
 }
 
-/** The same for a number; 0 if there is none, as fields of that value are left out. */
-function numberIn(message: Buffer, number: number): number {
-  const found = valueIn(message, number);
+/** Returns the first varint field with this field number, or 0, which the encoding omits. */
+function findNumber(message: Buffer, number: number): number {
+  const found = findField(message, number);
   return typeof found === 'number' ? found : 0;
 }
 
-function valueIn(message: Buffer, number: number): Buffer | number | undefined {
+function findField(message: Buffer, number: number): Buffer | number | undefined {
   let at = 0;
   const varint = () => {
     let value = 0;

@@ -4,7 +4,7 @@ import { withSection } from './figures-page.ts';
 
 const PAGE = '# Figures\n\nWords.\n';
 
-test('a section is added at the end, and replaced where it stands', () => {
+test('a new section is appended, and an existing section is replaced in place', () => {
   const one = withSection(PAGE, 'a', 'first');
   equal(one, `${PAGE}\n<!-- begin a -->\nfirst\n<!-- end -->\n`);
   const two = withSection(one, 'a 10', 'second');

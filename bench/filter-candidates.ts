@@ -3,8 +3,8 @@
 //
 //   bloom           k bits anywhere (Bloom, 1970)
 //   blocked bloom   k bits within one line of 64 bytes (Putze, Sanders, Singler, 2007)
-//   xor             three places anywhere, one in each third (Graf and Lemire, 2020)
-//   binary fuse     three places in neighbouring segments (Graf and Lemire, 2022)
+//   xor             three positions anywhere, one in each third (Graf and Lemire, 2020)
+//   binary fuse     three positions in neighbouring segments (Graf and Lemire, 2022)
 
 import { assert } from '../src/base/assert.ts';
 import { firstMix, secondMix } from '../src/storage/sstable/filter.ts';
@@ -35,12 +35,12 @@ export function blockedBloom(bitsPerKey: number, probes: number): Candidate {
 
 export const XOR: Candidate = {
   name: 'xor, 8 bits',
-  build: (hashes) => peeled(hashes, thirdsOf(hashes.length)),
+  build: (hashes) => buildByPeeling(hashes, xorLayout(hashes.length)),
 };
 
 export const FUSE_3: Candidate = {
-  name: 'binary fuse, 3 places, 8 bits',
-  build: (hashes) => peeled(hashes, segmentsOf(hashes.length)),
+  name: 'binary fuse, 3-wise, 8 bits',
+  build: (hashes) => buildByPeeling(hashes, fuseLayout(hashes.length)),
 };
 
 class Bloom implements BuiltFilter {
@@ -113,41 +113,41 @@ class BlockedBloom implements BuiltFilter {
   }
 }
 
-/** Gives the three places of a key in the filter. */
-interface Places {
+/** Computes the three positions of a key in the filter. */
+interface Layout {
   readonly count: number;
-  place(first: number, second: number, way: number): number;
+  position(first: number, second: number, way: number): number;
 }
 
-function thirdsOf(keys: number): Places {
+function xorLayout(keys: number): Layout {
   const third = Math.ceil((32 + 1.23 * keys) / 3);
   return {
     count: 3 * third,
-    place(first, second, way) {
+    position(first, second, way) {
       const bits = way === 0 ? first : way === 1 ? second : Math.imul(first ^ (second >>> 7), 5);
       return way * third + Math.floor((bits >>> 0) * third * 2 ** -32);
     },
   };
 }
 
-/** Segment sizes for three places, as its authors recommend them. */
-function segmentsOf(keys: number): Places {
+/** Segment sizes for three positions, as Graf and Lemire recommend. */
+function fuseLayout(keys: number): Layout {
   const bits = Math.min(14, Math.floor(Math.log(keys) / Math.log(3.33) + 2.25));
   const factor = Math.max(1.125, 0.875 + (0.25 * Math.log(1e6)) / Math.log(keys));
   const starts = (Math.ceil((keys * factor) / 2 ** bits) - 2) << bits;
   const mask = (1 << bits) - 1;
   return {
     count: starts + (2 << bits),
-    place(first, second, way) {
+    position(first, second, way) {
       const start = Math.floor(first * starts * 2 ** -32);
       return way === 0 ? start : (start + (way << bits)) ^ ((second >>> (14 * (way - 1))) & mask);
     },
   };
 }
 
-function peeled(hashes: Float64Array, places: Places): BuiltFilter {
+function buildByPeeling(hashes: Float64Array, layout: Layout): BuiltFilter {
   for (let seed = 1; seed < 100; seed++) {
-    const fingerprints = peel(hashes, places, seed);
+    const fingerprints = peel(hashes, layout, seed);
     if (fingerprints === undefined) continue;
     return {
       bytes: fingerprints.length,
@@ -155,9 +155,9 @@ function peeled(hashes: Float64Array, places: Places): BuiltFilter {
         const first = firstMix(hash, seed);
         const second = secondMix(hash, first);
         const found =
-          (fingerprints[places.place(first, second, 0)] as number) ^
-          (fingerprints[places.place(first, second, 1)] as number) ^
-          (fingerprints[places.place(first, second, 2)] as number);
+          (fingerprints[layout.position(first, second, 0)] as number) ^
+          (fingerprints[layout.position(first, second, 1)] as number) ^
+          (fingerprints[layout.position(first, second, 2)] as number);
         return found === (first & 0xff);
       },
     };
@@ -165,54 +165,54 @@ function peeled(hashes: Float64Array, places: Places): BuiltFilter {
   assert(false, 'a filter is built within 100 attempts');
 }
 
-/** As in src/storage/sstable/filter.ts, for three places and without its partitions. */
-function peel(hashes: Float64Array, places: Places, seed: number): Uint8Array | undefined {
-  const counts = new Uint8Array(places.count);
-  const keys = new Uint32Array(places.count);
-  const change = (key: number, by: number, alone: (place: number) => void) => {
+/** As in src/storage/sstable/filter.ts, for three positions and without its partitions. */
+function peel(hashes: Float64Array, layout: Layout, seed: number): Uint8Array | undefined {
+  const counts = new Uint8Array(layout.count);
+  const keys = new Uint32Array(layout.count);
+  const change = (key: number, delta: number, onSingleton: (position: number) => void) => {
     const first = firstMix(hashes[key] as number, seed);
     const second = secondMix(hashes[key] as number, first);
     for (let way = 0; way < 3; way++) {
-      const place = places.place(first, second, way);
-      counts[place] = (counts[place] as number) + by;
-      keys[place] = (keys[place] as number) ^ key;
-      if (counts[place] === 1) alone(place);
+      const position = layout.position(first, second, way);
+      counts[position] = (counts[position] as number) + delta;
+      keys[position] = (keys[position] as number) ^ key;
+      if (counts[position] === 1) onSingleton(position);
     }
   };
   for (let key = 0; key < hashes.length; key++) change(key, 1, () => undefined);
-  const waiting = new Uint32Array(places.count);
-  let waits = 0;
-  for (let place = 0; place < places.count; place++) {
-    if (counts[place] === 1) waiting[waits++] = place;
+  const singletons = new Uint32Array(layout.count);
+  let singletonCount = 0;
+  for (let position = 0; position < layout.count; position++) {
+    if (counts[position] === 1) singletons[singletonCount++] = position;
   }
   const order = new Uint32Array(2 * hashes.length);
   let peeledCount = 0;
-  while (waits > 0) {
-    const own = waiting[--waits] as number;
-    if (counts[own] !== 1) continue;
-    const key = keys[own] as number;
+  while (singletonCount > 0) {
+    const singleton = singletons[--singletonCount] as number;
+    if (counts[singleton] !== 1) continue;
+    const key = keys[singleton] as number;
     order[2 * peeledCount] = key;
-    order[2 * peeledCount++ + 1] = own;
-    change(key, -1, (place) => {
-      waiting[waits++] = place;
+    order[2 * peeledCount++ + 1] = singleton;
+    change(key, -1, (position) => {
+      singletons[singletonCount++] = position;
     });
   }
-  return peeledCount < hashes.length ? undefined : assign(hashes, places, { order, seed });
+  return peeledCount < hashes.length ? undefined : assign(hashes, layout, { order, seed });
 }
 
 function assign(
   hashes: Float64Array,
-  places: Places,
+  layout: Layout,
   { order, seed }: { readonly order: Uint32Array; readonly seed: number },
 ): Uint8Array {
-  const fingerprints = new Uint8Array(places.count);
+  const fingerprints = new Uint8Array(layout.count);
   for (let at = order.length - 2; at >= 0; at -= 2) {
     const key = order[at] as number;
     const first = firstMix(hashes[key] as number, seed);
     const second = secondMix(hashes[key] as number, first);
     let byte = first & 0xff;
     for (let way = 0; way < 3; way++) {
-      byte ^= fingerprints[places.place(first, second, way)] as number;
+      byte ^= fingerprints[layout.position(first, second, way)] as number;
     }
     fingerprints[order[at + 1] as number] = byte;
   }

@@ -1,7 +1,7 @@
-// Compares filters for tables: bits per key, rate of false positives, and processor time.
+// Compares filters for tables: bits per key, rate of false positives, and CPU time.
 //
 // The figure to compare is bits ÷ log2(1 ÷ rate): 1.00 is the theoretical minimum at any rate.
-// Times are processor times of this thread, because the machine may be shared.
+// Times are CPU times of this thread, because the machine may be shared.
 
 import { Filter, FilterWriter, hashOfTableKey } from '../src/storage/sstable/filter.ts';
 import * as candidates from './filter-candidates.ts';
@@ -11,9 +11,10 @@ const ABSENT_KEYS = 1_000_000;
 const ROUNDS = 3;
 
 function fuse(partitionKeys?: number): candidates.Candidate {
-  const size = partitionKeys === undefined ? 'as in tables' : `${partitionKeys / 1024} Ki a part`;
+  const size =
+    partitionKeys === undefined ? 'as in tables' : `${partitionKeys / 1024} Ki per partition`;
   return {
-    name: `binary fuse, 4 places, 8 bits, ${size}`,
+    name: `binary fuse, 4-wise, 8 bits, ${size}`,
     build(hashes) {
       const writer = new FilterWriter(hashes.length, partitionKeys);
       for (const hash of hashes) writer.add(hash);
@@ -37,9 +38,9 @@ const ALL: readonly candidates.Candidate[] = [
 
 export async function run(print: (line: string) => void): Promise<void> {
   for (const count of KEYS) {
-    print(`\n${count} keys${' '.repeat(34)}bits/key   absent pass   ÷ limit   build ns   query ns`);
-    const present = hashesFrom(0, count);
-    const absent = hashesFrom(2 ** 31, ABSENT_KEYS);
+    print(`\n${count} keys${' '.repeat(34)}bits/key     false pos.  ÷ limit   build ns   query ns`);
+    const present = createHashes(0, count);
+    const absent = createHashes(2 ** 31, ABSENT_KEYS);
     for (const candidate of ALL) print(measure(candidate, present, absent));
   }
 }
@@ -54,16 +55,17 @@ function measure(
   let bits = 0;
   let rate = 0;
   for (let round = 0; round < ROUNDS; round++) {
-    const begun = cpuMs();
+    const startMs = cpuMs();
     const filter = candidate.build(present);
-    const built = cpuMs();
-    let passed = 0;
-    for (const hash of absent) if (filter.mayContain(hash)) passed += 1;
-    queries.push(((cpuMs() - built) * 1e6) / absent.length);
-    builds.push(((built - begun) * 1e6) / present.length);
-    for (const hash of present) if (!filter.mayContain(hash)) throw new Error(candidate.name);
+    const builtMs = cpuMs();
+    let falsePositives = 0;
+    for (const hash of absent) if (filter.mayContain(hash)) falsePositives += 1;
+    queries.push(((cpuMs() - builtMs) * 1e6) / absent.length);
+    builds.push(((builtMs - startMs) * 1e6) / present.length);
+    for (const hash of present)
+      if (!filter.mayContain(hash)) throw new Error(`${candidate.name} has a false negative`);
     bits = (8 * filter.bytes) / present.length;
-    rate = passed / absent.length;
+    rate = falsePositives / absent.length;
   }
   const figures = [
     bits.toFixed(2).padStart(10),
@@ -79,8 +81,8 @@ function measure(
   return `  ${candidate.name.padEnd(44)}${figures.join('')}`;
 }
 
-/** Hashes of keys as in tables: a slot, then text. */
-function hashesFrom(start: number, count: number): Float64Array {
+/** Returns the hashes of keys in the format of tables: a slot followed by text. */
+function createHashes(start: number, count: number): Float64Array {
   const key = Buffer.alloc(19, '\0\0\0user:');
   return Float64Array.from({ length: count }, (_, index) => {
     key.writeUInt16BE(index & 0x3fff, 1);

@@ -1,15 +1,15 @@
-// Cost and quality of gossip in clusters of 10 to 1,000 nodes, on networks that lose 0 %, 5 % or 20
-// % of all messages. Runs the pure code of src/membership on virtual time, so the figures are exact
-// and the same on every machine.
+// Cost and quality of gossip in clusters of 10 to 1,000 nodes, on networks that lose 0 %, 5 % or
+// 20 % of all messages. Runs the pure code of src/membership on virtual time, so the figures are
+// exact and the same on every machine.
 //
 //   npm run bench -- gossip                     the preset lan
 //   npm run bench -- gossip --preset wan --to 100
-//   npm run bench -- gossip --write             into docs/benchmarks.md and docs/gossip.svg
+//   npm run bench -- gossip --write             updates docs/benchmarks.md and docs/gossip.svg
 //
-//   rounds      intervals until all nodes have heard a new heartbeat: median of ten heartbeats
-//   half, all   seconds after a node stops until half of the others, or all of them, take it for
-//               down; no connection breaks, which would be noticed at once
-//   false       verdicts `down` about living nodes, per observing node and hour
+//   rounds      intervals until all nodes have received a new heartbeat: median of ten heartbeats
+//   half, all   seconds after a node stops until half of the others, or all of them, mark it as
+//               down; no connection breaks, because that would be detected immediately
+//   false       live nodes that are marked as down, per observing node and hour
 //   sent        bytes of messages that a node sends per second
 
 import { writeFileSync } from 'node:fs';
@@ -20,21 +20,22 @@ import { GossipNet } from '../src/membership/test-gossip-net.ts';
 import { diceOf } from '../src/ring/quota.ts';
 import { growthPlot, type Panel } from './engine/growth-plot.ts';
 import { FiguresPage } from './figures-page.ts';
+import { median } from './median.ts';
 
 const HELP = `npm run bench -- gossip
   --preset lan       or loopback, wan
-  --to 1000          the most nodes
-  --write            into docs/benchmarks.md and docs/gossip.svg`;
+  --to 1000          the maximum number of nodes
+  --write            writes the results into docs/benchmarks.md and docs/gossip.svg`;
 
 const SIZES = [10, 30, 100, 300, 1_000];
 const LOSS_RATES = [0, 0.05, 0.2];
 const PLOT = fileURLToPath(new URL('../docs/gossip.svg', import.meta.url));
 
-/** Node-seconds in which false verdicts are counted: 1.4 node-hours. */
+/** Node-seconds in which false positives are counted: 1.4 node-hours. */
 const QUIET_NODE_SECONDS = 5_000;
 const MS_MAX = 120_000;
-/** Number of nodes whose heartbeats are followed. */
-const FOLLOWED = 10;
+/** Number of nodes whose heartbeats are tracked. */
+const TRACKED_NODES = 10;
 
 interface Figures {
   readonly nodes: number;
@@ -44,10 +45,10 @@ interface Figures {
 }
 
 const COLUMNS = [
-  { title: 'rounds', panel: 'Rounds until all know', digits: 1 },
-  { title: 'half, s', panel: 'Half say down after, s', digits: 2 },
-  { title: 'all, s', panel: 'All say down after, s', digits: 2 },
-  { title: 'false', panel: 'False downs, per node-hour', digits: 2 },
+  { title: 'rounds', panel: 'Rounds to reach all nodes', digits: 1 },
+  { title: 'half, s', panel: 'Detected by half after, s', digits: 2 },
+  { title: 'all, s', panel: 'Detected by all after, s', digits: 2 },
+  { title: 'false', panel: 'False positives per node-hour', digits: 2 },
   { title: 'sent, B/s', panel: 'Sent by a node, B/s', digits: 0 },
 ];
 
@@ -75,57 +76,57 @@ export async function run(print: (line: string) => void, args: readonly string[]
   print(lines[0] as string);
   for (const nodes of SIZES.filter((size) => size <= Number(values.to))) {
     for (const lossRate of LOSS_RATES) {
-      const figures = measured(preset, nodes, lossRate);
+      const figures = measure(preset, nodes, lossRate);
       all.push(figures);
-      lines.push(lineOf(figures));
+      lines.push(formatRow(figures));
       print(lines.at(-1) as string);
     }
   }
   if (!values.write) return;
   const title = `Gossip, preset ${values.preset}`;
-  writeFileSync(PLOT, growthPlot(title, panelsOf(all)));
-  const preface = '![What gossip costs and is worth over the number of nodes](gossip.svg)';
+  writeFileSync(PLOT, growthPlot(title, createPanels(all)));
+  const preface = '![Gossip traffic and detection time by cluster size](gossip.svg)';
   const command = `bench -- gossip --preset ${values.preset} --to ${values.to}`;
   page.write({ name: `gossip ${values.preset}`, title, command, lines, preface });
 }
 
-function measured(preset: GossipPreset, nodes: number, lossRate: number): Figures {
+function measure(preset: GossipPreset, nodes: number, lossRate: number): Figures {
   const net = new GossipNet({ nodes, preset, dice: diceOf(nodes), lossRate, delayMsMax: 3 });
   net.run(20 * preset.intervalMs);
   const rounds = spreadRounds(net, preset);
   const seconds = QUIET_NODE_SECONDS / nodes;
-  const before = { downs: downsOf(net), bytes: bytesOf(net) };
+  const before = { downs: countDowns(net), bytes: countBytes(net) };
   net.run(seconds * 1_000);
-  const falsely = downsOf(net) - before.downs;
-  const sent = (bytesOf(net) - before.bytes) / seconds / nodes;
-  const [half, whole] = detectionSeconds(net);
-  const values = [rounds, half, whole, (falsely / nodes / seconds) * 3_600, sent];
+  const falseDowns = countDowns(net) - before.downs;
+  const sent = (countBytes(net) - before.bytes) / seconds / nodes;
+  const [half, allSeconds] = detectionSeconds(net);
+  const values = [rounds, half, allSeconds, (falseDowns / nodes / seconds) * 3_600, sent];
   return { nodes, lossRate, values };
 }
 
 /** Rounds until all nodes have the next heartbeat of each of ten nodes. */
 function spreadRounds(net: GossipNet, { intervalMs }: GossipPreset): number {
-  const followed = net.nodes.slice(0, FOLLOWED).map((node, member) => {
-    return { member, said: (node?.heartbeat(member).version ?? 0) + 1, fromMs: 0, toMs: 0 };
+  const tracked = net.nodes.slice(0, TRACKED_NODES).map((node, member) => {
+    return { member, version: (node?.heartbeat(member).version ?? 0) + 1, fromMs: 0, toMs: 0 };
   });
   const versionAt = (node: GossipNet['nodes'][number], member: number) => {
     return node?.heartbeat(member).version ?? 0;
   };
   net.until(() => {
-    for (const each of followed) {
-      const { member, said, fromMs, toMs } = each;
-      if (fromMs === 0 && versionAt(net.nodes[member], member) >= said) each.fromMs = net.nowMs;
+    for (const each of tracked) {
+      const { member, version, fromMs, toMs } = each;
+      if (fromMs === 0 && versionAt(net.nodes[member], member) >= version) each.fromMs = net.nowMs;
       if (fromMs === 0 || toMs > 0) continue;
-      if (net.nodes.every((node) => versionAt(node, member) >= said)) each.toMs = net.nowMs;
+      if (net.nodes.every((node) => versionAt(node, member) >= version)) each.toMs = net.nowMs;
     }
-    return followed.every(({ toMs }) => toMs > 0);
+    return tracked.every(({ toMs }) => toMs > 0);
   }, MS_MAX);
-  return median(followed.map(({ fromMs, toMs }) => (toMs - fromMs) / intervalMs));
+  return median(tracked.map(({ fromMs, toMs }) => (toMs - fromMs) / intervalMs));
 }
 
-/** Stops a tenth of the nodes at once, at most ten, and returns the medians over them. */
+/** Stops a tenth of the nodes at once, at most ten, and returns the median detection times. */
 function detectionSeconds(net: GossipNet): readonly [half: number, all: number] {
-  const count = Math.min(FOLLOWED, net.nodes.length / 10);
+  const count = Math.min(TRACKED_NODES, net.nodes.length / 10);
   const silent = Array.from({ length: count }, (_, member) => ({ member, half: 0, all: 0 }));
   for (const { member } of silent) net.silence(member);
   const observers = net.nodes.filter((node) => node !== undefined);
@@ -144,32 +145,28 @@ function detectionSeconds(net: GossipNet): readonly [half: number, all: number] 
   return [median(silent.map(({ half }) => half)), median(silent.map(({ all }) => all))];
 }
 
-function downsOf(net: GossipNet): number {
+function countDowns(net: GossipNet): number {
   return net.nodes.reduce((sum, node) => sum + (node?.detector.downs ?? 0), 0);
 }
 
-function bytesOf(net: GossipNet): number {
+function countBytes(net: GossipNet): number {
   return net.bytes.reduce((sum, bytes) => sum + bytes, 0);
 }
 
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] as number;
-}
-
-function panelsOf(all: readonly Figures[]): Panel[] {
-  return COLUMNS.map(({ panel }, place) => {
+function createPanels(all: readonly Figures[]): Panel[] {
+  return COLUMNS.map(({ panel }, index) => {
     const lines = LOSS_RATES.map((rate) => {
       const points = all
         .filter(({ lossRate }) => lossRate === rate)
-        .map(({ nodes, values }) => ({ x: nodes, y: values[place] as number }));
+        .map(({ nodes, values }) => ({ x: nodes, y: values[index] as number }));
       return { name: `${100 * rate} % lost`, points };
     });
     return { title: panel, lines };
   });
 }
 
-function lineOf({ nodes, lossRate, values }: Figures): string {
-  const cells = values.map((value, place) => value.toFixed(COLUMNS[place]?.digits));
+function formatRow({ nodes, lossRate, values }: Figures): string {
+  const cells = values.map((value, index) => value.toFixed(COLUMNS[index]?.digits));
   return row(nodes.toLocaleString('en'), `${100 * lossRate} %`, cells);
 }
 

@@ -1,16 +1,16 @@
-// Sends more requests than three nodes can serve: an open loop at once, twice and three times the
+// Sends more requests than three nodes can serve: an open loop at one, two and three times the
 // peak rate, half reads and half writes (N=3 R=2 W=2, synced), as from many independent users.
 //
 //   npm run bench -- overload
 //   npm run bench -- overload --seconds 10 --deadline 500
 //
-//   goodput     answers within the deadline per second, and as a percentage of the peak
-//   shed        refused with TRYAGAIN: nothing was done
+//   goodput     replies within the deadline per second, and as a percentage of the peak
+//   shed        rejected with TRYAGAIN and not executed
 //   late        answered after the deadline, or not at all
-//   downs       how often a node took another one for down; all of these are wrong
+//   downs       how often a node marked a peer as down; these are all false positives
 //
 // If taskset is installed, the load generator has the last core for itself, and the nodes share the
-// others, so the generator takes nothing from them. Without it they have less processor time at
+// others, so the generator takes nothing from them. Without it they have less CPU time at
 // three times the peak than at the peak.
 
 import { spawnSync } from 'node:child_process';
@@ -24,16 +24,16 @@ import type { LoadFigures } from './load/load-figures.ts';
 import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- overload
-  --seconds 8        of each phase
-  --deadline 500     milliseconds after which an answer is of no use
-  --connections 24   of the generator to each node
-  --peak 0           goodput a second to begin with; 0: it is found first
-  --write            into docs/benchmarks.md`;
+  --seconds 8        the duration of each phase
+  --deadline 500     milliseconds after which a reply counts as late
+  --connections 24   the number of connections to each node
+  --peak 0           the peak goodput per second; 0 measures it first
+  --write            writes the results into docs/benchmarks.md`;
 
 const FIRST_RATE = 4_000;
 const STEP = 1.2;
 const STEP_SECONDS = 4;
-/** Until the JIT compiler has optimized the code. */
+/** Long enough for the JIT compiler to optimize the code. */
 const WARM_UP_SECONDS = 15;
 /**
  * The search for the peak ends when this share of requests or less is answered in time, twice in a
@@ -42,7 +42,7 @@ const WARM_UP_SECONDS = 15;
 const PAST_PEAK = 0.8;
 const MULTIPLES = [1, 2, 3];
 const RECOVERY_SECONDS_MAX = 15;
-/** Share of requests that are answered in time in a second that counts as recovered. */
+/** The cluster has recovered when it answers this share of a second's requests in time. */
 const RECOVERED = 0.99;
 
 export async function run(print: (line: string) => void, args: readonly string[] = []) {
@@ -61,21 +61,21 @@ export async function run(print: (line: string) => void, args: readonly string[]
   const page = new FiguresPage();
   print(describeMachine());
   const lines: string[] = [];
-  const say = (line: string) => {
+  const report = (line: string) => {
     print(line);
     lines.push(line);
   };
-  const sites = apart(3);
-  say(
+  const sites = pinToCores(3);
+  report(
     sites === undefined
       ? 'the generator shares the cores of the nodes'
-      : 'the generator has a core',
+      : 'the generator has its own core',
   );
   const runtimeFlags = ['--max-old-space-size=512'];
   const cluster = await startCluster({ nodes: 3, runtimeFlags, ...(sites && { sites }) });
   try {
     await fillKeys(cluster.nodes[0]?.port as number);
-    const bench = new OverloadBench(cluster, say, {
+    const bench = new OverloadBenchmark(cluster, report, {
       connections: Number(values.connections),
       deadlineMs: Number(values.deadline),
     });
@@ -84,23 +84,23 @@ export async function run(print: (line: string) => void, args: readonly string[]
     await cluster.stop();
   }
   if (!values.write) return;
-  const title = 'More requests than three nodes get through';
+  const title = 'Three nodes under overload';
   const command = `bench -- overload --seconds ${values.seconds} --deadline ${values.deadline}`;
   page.write({ name: 'overload', title, command, lines });
 }
 
-interface BenchOptions {
+interface OverloadOptions {
   readonly connections: number;
   readonly deadlineMs: number;
 }
 
-class OverloadBench {
+class OverloadBenchmark {
   readonly #cluster: RunningCluster;
   readonly #print: (line: string) => void;
-  readonly #options: BenchOptions;
+  readonly #options: OverloadOptions;
   #state = 1;
 
-  constructor(cluster: RunningCluster, print: (line: string) => void, options: BenchOptions) {
+  constructor(cluster: RunningCluster, print: (line: string) => void, options: OverloadOptions) {
     this.#cluster = cluster;
     this.#print = print;
     this.#options = options;
@@ -112,14 +112,14 @@ class OverloadBench {
     const peak = knownPeak === 0 ? await this.#findPeak() : knownPeak;
     for (const multiple of MULTIPLES) {
       const result = await this.#load(peak * multiple, seconds);
-      this.#say(`${multiple}×`, result, seconds, peak);
+      this.#printResult(`${multiple}×`, result, seconds, peak);
     }
     this.#print(`recovery  ${await this.#recoverySeconds(peak / 2)}`);
-    await this.#sayVerdicts();
+    await this.#printNodeMetrics();
   }
 
   /**
-   * Raises the rate until the nodes fall behind, and returns the most answers in time per second.
+   * Raises the rate until the nodes fall behind, and returns the highest goodput.
    */
   async #findPeak(): Promise<number> {
     let peak = 0;
@@ -128,7 +128,7 @@ class OverloadBench {
       const result = await this.#load(rate, STEP_SECONDS);
       const goodput = inTime(result) / STEP_SECONDS;
       peak = Math.max(peak, goodput);
-      this.#say('ramp', result, STEP_SECONDS, peak);
+      this.#printResult('ramp', result, STEP_SECONDS, peak);
       misses = goodput < PAST_PEAK * rate ? misses + 1 : 0;
     }
     return peak;
@@ -147,19 +147,19 @@ class OverloadBench {
   #load(rate: number, seconds: number): Promise<LoadResult> {
     const { connections: connectionsPerPort, deadlineMs } = this.#options;
     const ports = this.#cluster.nodes.map(({ port }) => port);
-    const plan = { ports, connectionsPerPort, perSecond: Math.round(rate), seconds, deadlineMs };
-    return runLoad(plan, () => this.#dice());
+    const options = { ports, connectionsPerPort, perSecond: Math.round(rate), seconds, deadlineMs };
+    return runLoad(options, () => this.#random());
   }
 
-  #say(name: string, result: LoadResult, seconds: number, peak: number): void {
-    for (const [kind, figures] of [['all', bothOf(result)], ...Object.entries(result)] as const) {
+  #printResult(name: string, result: LoadResult, seconds: number, peak: number): void {
+    for (const [kind, figures] of [['all', combine(result)], ...Object.entries(result)] as const) {
       if (name === 'ramp' && kind !== 'all') continue;
-      this.#print(row(`${name} ${kind}`, cellsOf(figures, seconds, peak)));
+      this.#print(row(`${name} ${kind}`, formatCells(figures, seconds, peak)));
       if (figures.lastError !== '') this.#print(`     ${figures.lastError}`);
     }
   }
 
-  async #sayVerdicts(): Promise<void> {
+  async #printNodeMetrics(): Promise<void> {
     let downs = 0;
     for (const node of this.#cluster.nodes) {
       const metrics = await metricsOf(node);
@@ -167,12 +167,12 @@ class OverloadBench {
       const limit = metrics('kvorum_requests_under_way_limit');
       downs += metrics('kvorum_member_downs_total');
       const counts = `refused ${refused('read')} reads, ${refused('write')} writes`;
-      this.#print(`${node.name}         ${counts}; may have ${limit} under way now`);
+      this.#print(`${node.name}         ${counts}; concurrency limit ${limit}`);
     }
     this.#print(`downs      ${downs}`);
   }
 
-  #dice(): number {
+  #random(): number {
     this.#state = (Math.imul(this.#state, 1_664_525) + 1_013_904_223) >>> 0;
     return this.#state / 2 ** 32;
   }
@@ -182,7 +182,7 @@ class OverloadBench {
  * Moves this process to the last core, and returns sites that run the nodes on the others;
  * undefined without taskset.
  */
-function apart(nodes: number): NodeSite[] | undefined {
+function pinToCores(nodes: number): NodeSite[] | undefined {
   const last = availableParallelism() - 1;
   const moved = spawnSync('taskset', ['-cp', `${last}`, `${process.pid}`]);
   if (last === 0 || moved.status !== 0) return undefined;
@@ -195,11 +195,11 @@ function inTime({ get, set }: LoadResult): number {
   return get.inTime + set.inTime;
 }
 
-function bothOf({ get, set }: LoadResult): LoadFigures {
+function combine({ get, set }: LoadResult): LoadFigures {
   return get.plus(set);
 }
 
-function cellsOf(figures: LoadFigures, seconds: number, peak: number): string[] {
+function formatCells(figures: LoadFigures, seconds: number, peak: number): string[] {
   const { due, inTime, shed } = figures;
   const late = due - inTime - shed;
   const perSecond = inTime / seconds;

@@ -1,11 +1,10 @@
-// Where the processor time of a request goes: three nodes, and then one alone, are profiled while
-// they serve, and what their main threads do is added up by part of the program.
+// The CPU time of a request by subsystem. A three-node cluster and a single node are profiled
+// under load, and the samples of their main threads are summed by subsystem.
 //
 //   npm run bench -- profile [--seconds 5] [--write]
 //
-// The profiler looks a thousand times a second at what a thread is doing, even if it waits for a
-// processor at that moment. That happens mostly in system calls, so the part of the sockets is a
-// little too large.
+// The profiler samples a thread a thousand times per second, even while the thread waits for a
+// core. That happens mostly in system calls, so the share of the sockets is slightly overstated.
 
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -20,12 +19,12 @@ import { threadMs } from './load/processor-time.ts';
 import { Records } from './workloads/records.ts';
 
 const HELP = `npm run bench -- profile
-  --seconds 5        of each load
-  --write            into docs/benchmarks.md`;
+  --seconds 5        the duration of each load
+  --write            writes the results into docs/benchmarks.md`;
 
 const CONNECTIONS = 50;
 const KEYS = 20_000;
-/** Until the compilers are done with most of the code, and all keys are written. */
+/** Long enough for the JIT compiler to optimize most of the code. */
 const WARM_UP_SECONDS = 6;
 
 const LOADS: readonly { readonly command: 'SET' | 'GET'; readonly pipeline: number }[] = [
@@ -35,29 +34,29 @@ const LOADS: readonly { readonly command: 'SET' | 'GET'; readonly pipeline: numb
   { command: 'GET', pipeline: 16 },
 ];
 
-/** What is profiled, by number of nodes. */
+/** The title of each table, by number of nodes. */
 const CLUSTERS: ReadonlyMap<number, string> = new Map([
-  [3, 'µs of a request on three nodes together, N=3 R=2 W=2, 50 connections to one of them'],
-  [1, 'µs of a request on one node alone, 50 connections'],
+  [3, 'µs per request, summed over three nodes; N=3 R=2 W=2, 50 connections to one node'],
+  [1, 'µs per request on a single node, 50 connections'],
 ]);
 
-/** The source, not the built program: only there each part has files of its own. */
+/** Runs from source, because the bundle does not keep the file names of the subsystems. */
 const PROGRAM = fileURLToPath(new URL('../src/cli/kvorum.ts', import.meta.url));
 
-/** The first whose pattern is in the place of a function. Functions of V8 and libuv have none. */
-const PARTS: readonly (readonly [name: string, place: RegExp])[] = [
+/** The first pattern that matches a function's URL applies. V8 and libuv frames have no URL. */
+const SUBSYSTEMS: readonly (readonly [name: string, pattern: RegExp])[] = [
   ['sockets and event loop', /^$|^node:|\/src\/host\//],
   ['Redis protocol', /\/src\/server\//],
   ['replication', /\/src\/replication\//],
   ['versions', /\/src\/causality\//],
   ['messages between nodes', /\/src\/node\//],
   ['storage', /\/src\/storage\//],
-  ['the rest', /./],
+  ['other', /./],
 ];
-/** The names of profiles end with the numbers of process, thread and file. */
+/** A profile's file name ends with the process id, the thread id and a sequence number. */
 const MAIN_THREAD = /\.0\.\d+\.cpuprofile$/;
-const GARBAGE = 'garbage collector, main thread';
-const OTHER_THREADS = 'other threads: compilers, garbage, disk';
+const GARBAGE_COLLECTOR = 'garbage collector, main thread';
+const OTHER_THREADS = 'other threads: JIT, GC, disk';
 
 interface Profile {
   readonly nodes: readonly {
@@ -70,7 +69,7 @@ interface Profile {
   readonly timeDeltas: readonly number[];
 }
 
-/** Microseconds of one request, by part. */
+/** Microseconds per request, by subsystem. */
 type Shares = Map<string, number>;
 
 export function run(print: (line: string) => void, args?: readonly string[]): Promise<void> {
@@ -78,16 +77,16 @@ export function run(print: (line: string) => void, args?: readonly string[]): Pr
     const tables: string[][] = [];
     for (const [nodes, title] of CLUSTERS) {
       const columns: Shares[] = [];
-      for (const load of LOADS) columns.push(await profiled(load, nodes, seconds));
-      tables.push([title, ...tableOf(columns)]);
+      for (const load of LOADS) columns.push(await profileLoad(load, nodes, seconds));
+      tables.push([title, ...formatTable(columns)]);
     }
-    return tables.flatMap((table, place) => (place === 0 ? table : ['', ...table]));
+    return tables.flatMap((table, index) => (index === 0 ? table : ['', ...table]));
   };
-  const title = 'Where the processor time of a request goes';
+  const title = 'CPU time of a request by subsystem';
   return runTimed({ name: 'profile', title, help: HELP, seconds: '5', measure }, print, args);
 }
 
-async function profiled(
+async function profileLoad(
   load: (typeof LOADS)[number],
   nodes: number,
   seconds: number,
@@ -97,7 +96,7 @@ async function profiled(
   const cluster = await startCluster({ nodes, program: PROGRAM, runtimeFlags });
   const endProgress = showProgress(
     `${load.command} P=${load.pipeline}, nodes: ${nodes}`,
-    () => 'profiled',
+    () => 'profiling',
   );
   try {
     const pids = cluster.nodes.map(({ pid }) => pid as number);
@@ -114,18 +113,20 @@ async function profiled(
     if (wrong > 0) throw new Error(lastWrongReply);
     const untilUs = nowUs();
     const after = threadMs(pids);
-    const usOf = (part: keyof typeof after) => (1_000 * (after[part] - before[part])) / done;
+    const usPerRequest = (subsystem: keyof typeof after) =>
+      (1_000 * (after[subsystem] - before[subsystem])) / done;
     for (const index of cluster.nodes.keys()) await cluster.kill(index, 'SIGTERM');
     const shares: Shares = new Map();
     const files = await readdir(directory);
     for (const file of files.filter((each) => MAIN_THREAD.test(each))) {
       const profile = JSON.parse(await readFile(join(directory, file), 'utf8')) as Profile;
-      addUp(profile, { fromUs, untilUs }, shares);
+      addSamples(profile, { fromUs, untilUs }, shares);
     }
-    if (!shares.has('Redis protocol')) throw new Error('the profiles name no part of the program');
+    if (!shares.has('Redis protocol'))
+      throw new Error('the profiles contain no samples of Kvorum’s source files');
     const sum = [...shares.values()].reduce((one, other) => one + other, 0);
-    for (const [part, us] of shares) shares.set(part, (us / sum) * usOf('main'));
-    return shares.set(OTHER_THREADS, usOf('others'));
+    for (const [subsystem, us] of shares) shares.set(subsystem, (us / sum) * usPerRequest('main'));
+    return shares.set(OTHER_THREADS, usPerRequest('others'));
   } finally {
     endProgress('done');
     await cluster.stop();
@@ -137,31 +138,34 @@ function nowUs(): number {
   return Number(process.hrtime.bigint() / 1_000n);
 }
 
-function addUp(
+function addSamples(
   { nodes, samples, startTime, timeDeltas }: Profile,
   { fromUs, untilUs }: { readonly fromUs: number; readonly untilUs: number },
   shares: Shares,
 ): void {
-  const parts = new Map(nodes.map(({ id, callFrame }) => [id, partOf(callFrame)]));
+  const subsystems = new Map(nodes.map(({ id, callFrame }) => [id, subsystemOf(callFrame)]));
   let us = startTime;
-  for (const [place, id] of samples.entries()) {
-    const delta = timeDeltas[place] as number;
+  for (const [index, id] of samples.entries()) {
+    const delta = timeDeltas[index] as number;
     us += delta;
-    const part = parts.get(id);
-    if (part === undefined || us < fromUs || us > untilUs) continue;
-    shares.set(part, (shares.get(part) ?? 0) + delta);
+    const subsystem = subsystems.get(id);
+    if (subsystem === undefined || us < fromUs || us > untilUs) continue;
+    shares.set(subsystem, (shares.get(subsystem) ?? 0) + delta);
   }
 }
 
-/** Undefined while the thread has nothing to do. */
-function partOf({ functionName, url }: Profile['nodes'][number]['callFrame']): string | undefined {
+/** Returns undefined for samples of an idle thread. */
+function subsystemOf({
+  functionName,
+  url,
+}: Profile['nodes'][number]['callFrame']): string | undefined {
   if (functionName === '(idle)') return undefined;
-  if (functionName === '(garbage collector)') return GARBAGE;
-  return PARTS.find(([, place]) => place.test(url))?.[0];
+  if (functionName === '(garbage collector)') return GARBAGE_COLLECTOR;
+  return SUBSYSTEMS.find(([, pattern]) => pattern.test(url))?.[0];
 }
 
-function tableOf(columns: readonly Shares[]): string[] {
-  const names = [...PARTS.map(([name]) => name), GARBAGE, OTHER_THREADS];
+function formatTable(columns: readonly Shares[]): string[] {
+  const names = [...SUBSYSTEMS.map(([name]) => name), GARBAGE_COLLECTOR, OTHER_THREADS];
   const row = (name: string, values: readonly string[]) => {
     return name.padEnd(42) + values.map((value) => value.padStart(10)).join('');
   };

@@ -1,11 +1,11 @@
-// How long a node takes to get its data from others, and what clients notice of it meanwhile.
+// How long a node takes to receive its data from its peers, and the client latency meanwhile.
 //
-//   npm run bench -- rebuild                       a fourth node joins three with a million keys
+//   npm run bench -- rebuild                       a fourth node joins a cluster with a million keys
 //   npm run bench -- rebuild --keys 10000000
 //
-// Then one of the nodes loses its disk. Clients read and write at a steady rate through the nodes
-// that were there first. Their figures are those of spans of five seconds. Load and nodes share the
-// cores of this machine.
+// Then one of the nodes loses its disk. Clients read and write at a steady rate through two of the
+// original nodes. Latency is measured in intervals of five seconds. The load generator and the
+// nodes share the cores of this machine.
 
 import { rm } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
@@ -18,19 +18,19 @@ import { fillKeys, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- rebuild
-  --keys 1000000     in a cluster of three
-  --bytes 100        of each value
-  --rate 1000        requests a second, half of them reads
-  --write            into docs/benchmarks.md`;
+  --keys 1000000     the number of keys in the three-node cluster
+  --bytes 100        the size of a value
+  --rate 1000        requests per second, half of them reads
+  --write            writes the results into docs/benchmarks.md`;
 
 type Print = (line: string) => void;
 
 const KEYS = '1000000';
 const BYTES = '100';
-const SPAN_SECONDS = 5;
-const CALM_SPANS = 4;
+const INTERVAL_SECONDS = 5;
+const STEADY_INTERVALS = 4;
 const POLL_MS = 200;
-const LOAD = { connectionsPerPort: 4, seconds: SPAN_SECONDS, deadlineMs: 1_000 };
+const LOAD = { connectionsPerPort: 4, seconds: INTERVAL_SECONDS, deadlineMs: 1_000 };
 
 export async function run(print: Print, args: readonly string[] = []): Promise<void> {
   const { values } = parseArgs({
@@ -48,29 +48,29 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   const [keys, bytes, rate] = [values.keys, values.bytes, values.rate].map(Number) as Numbers;
   print(describeMachine());
   const lines: string[] = [];
-  const say = (line: string) => {
+  const report = (line: string) => {
     lines.push(line);
     print(line);
   };
   const cluster = await startCluster({ nodes: 3 });
   try {
-    await new Rebuild(cluster, { keys, bytes, rate }, say).run();
+    await new Rebuild(cluster, { keys, bytes, rate }, report).run();
   } finally {
     await cluster.stop();
   }
   if (!values.write) return;
-  const isUsual = values.keys === KEYS && values.bytes === BYTES;
+  const isDefault = values.keys === KEYS && values.bytes === BYTES;
   const size = values.bytes === BYTES ? '' : ` of ${count(bytes)} bytes`;
-  const what = isUsual ? '' : `, ${count(keys)} keys${size}`;
-  const title = `A node joins, and one loses its disk${what}`;
+  const label = isDefault ? '' : `, ${count(keys)} keys${size}`;
+  const title = `A node joins, and a node loses its disk${label}`;
   const command = `bench -- rebuild --keys ${keys} --bytes ${bytes} --rate ${rate}`;
-  const name = isUsual ? 'rebuild' : `rebuild ${keys}${size && ` ${bytes}`}`;
+  const name = isDefault ? 'rebuild' : `rebuild ${keys}${size && ` ${bytes}`}`;
   page.write({ name, title, command, lines });
 }
 
 type Numbers = [number, number, number];
 
-interface Plan {
+interface RebuildOptions {
   readonly keys: number;
   readonly bytes: number;
   readonly rate: number;
@@ -81,14 +81,14 @@ class Rebuild {
   readonly #keys: number;
   readonly #bytes: number;
   readonly #rate: number;
-  readonly #say: Print;
+  readonly #report: Print;
 
-  constructor(cluster: RunningCluster, plan: Plan, say: Print) {
+  constructor(cluster: RunningCluster, options: RebuildOptions, report: Print) {
     this.#cluster = cluster;
-    this.#keys = plan.keys;
-    this.#bytes = plan.bytes;
-    this.#rate = plan.rate;
-    this.#say = say;
+    this.#keys = options.keys;
+    this.#bytes = options.bytes;
+    this.#rate = options.rate;
+    this.#report = report;
   }
 
   async run(): Promise<void> {
@@ -97,44 +97,46 @@ class Rebuild {
     const keys = new BulkKeys({ count: this.#keys, valueBytes: this.#bytes, seed: 1 });
     await new BulkLoad(keys, ports).write();
     await fillKeys(first.port);
-    this.#say(`${count(this.#keys)} keys; ${this.#rate} requests a second, half of them reads`);
-    await this.#spans(() => this.#isAtRest());
-    await this.#spans(async () => false, 1);
-    const calm = await this.#spans(async () => false, CALM_SPANS);
-    this.#row('p99 of clients before: median (worst) of spans', spanText(calm));
+    this.#report(
+      `${count(this.#keys)} keys; ${this.#rate} requests per second, half of them reads`,
+    );
+    await this.#loadUntil(() => this.#isIdle());
+    await this.#loadUntil(async () => false, 1);
+    const baseline = await this.#loadUntil(async () => false, STEADY_INTERVALS);
+    this.#row('client p99 before: median (worst) interval', formatIntervals(baseline));
     await this.#join(first);
     await this.#loseDisk();
   }
 
-  /** Whether the flushes and compactions are over that the keys have caused. */
-  async #isAtRest(): Promise<boolean> {
+  /** Whether all flushes and compactions have finished. */
+  async #isIdle(): Promise<boolean> {
     const all = await Promise.all(this.#cluster.nodes.map((node) => metricsOf(node)));
     const jobs = ['kvorum_engine_sealed_memtables', 'kvorum_engine_compactions_running'];
     return all.every((metric) => jobs.every((name) => metric(name) === 0));
   }
 
   async #join(first: RunningNode): Promise<void> {
-    const fromMs = Date.now();
-    const newcomer = await this.#cluster.join();
-    this.#row('a fourth node joins: ready after', seconds(Date.now() - fromMs));
+    const startMs = Date.now();
+    const joiningNode = await this.#cluster.join();
+    this.#row('a fourth node joins: ready after', seconds(Date.now() - startMs));
     let firstMs = 0;
-    const spans = await this.#spans(async () => {
-      const { members, moves } = (await topologyOf(first)) as TopologyAnswer;
-      const own = members.find(({ name }) => name === newcomer.name);
-      if (firstMs === 0 && own !== undefined && own.slots > 0) firstMs = Date.now() - fromMs;
+    const intervals = await this.#loadUntil(async () => {
+      const { members, moves } = (await fetchTopology(first)) as TopologyResponse;
+      const member = members.find(({ name }) => name === joiningNode.name);
+      if (firstMs === 0 && member !== undefined && member.slots > 0) firstMs = Date.now() - startMs;
       return moves === undefined && firstMs > 0;
     });
-    const tookMs = spans.endedMs - fromMs;
+    const elapsedMs = intervals.endedMs - startMs;
     this.#row('  it serves its first slots after', seconds(firstMs));
     this.#row(
       '  it has its share of the data after',
-      `${seconds(tookMs)}, ${this.#rateIn(tookMs)}`,
+      `${seconds(elapsedMs)}, ${this.#formatRate(elapsedMs)}`,
     );
-    this.#row('  p99 of clients meanwhile', spanText(spans));
-    // Four processes share the cores from here on, which clients notice also when nothing moves.
+    this.#row('  client p99 meanwhile', formatIntervals(intervals));
+    // Four processes share the cores from here on, which raises latency even without transfers.
     this.#row(
-      '  p99 of clients afterwards',
-      spanText(await this.#spans(async () => false, CALM_SPANS)),
+      '  client p99 afterwards',
+      formatIntervals(await this.#loadUntil(async () => false, STEADY_INTERVALS)),
     );
   }
 
@@ -142,27 +144,33 @@ class Rebuild {
     const victim = this.#cluster.nodes[2] as RunningNode;
     await this.#cluster.kill(2);
     await rm(victim.directory, { recursive: true });
-    const fromMs = Date.now();
+    const startMs = Date.now();
     await this.#cluster.restart(2);
-    this.#row('a node loses its disk: ready again after', seconds(Date.now() - fromMs));
-    const spans = await this.#spans(async () => {
+    this.#row('a node loses its disk: ready again after', seconds(Date.now() - startMs));
+    const intervals = await this.#loadUntil(async () => {
       return (await metricsOf(victim))('kvorum_refilling_slots') === 0;
     });
-    const tookMs = spans.endedMs - fromMs;
-    this.#row('  it has everything again after', `${seconds(tookMs)}, ${this.#rateIn(tookMs)}`);
-    this.#row('  p99 of clients meanwhile', spanText(spans));
+    const elapsedMs = intervals.endedMs - startMs;
+    this.#row(
+      '  it has all its data again after',
+      `${seconds(elapsedMs)}, ${this.#formatRate(elapsedMs)}`,
+    );
+    this.#row('  client p99 meanwhile', formatIntervals(intervals));
   }
 
-  /** Loads the first two nodes until `isOver`, or for so many spans. */
-  async #spans(isOver: () => Promise<boolean>, most = Number.POSITIVE_INFINITY): Promise<Spans> {
+  /** Loads the first two nodes until `isDone`, or for at most `intervalsMax` intervals. */
+  async #loadUntil(
+    isDone: () => Promise<boolean>,
+    intervalsMax = Number.POSITIVE_INFINITY,
+  ): Promise<Intervals> {
     const ports = this.#cluster.nodes.slice(0, 2).map(({ port }) => port);
     const [reads, writes]: [number[], number[]] = [[], []];
     let [endedMs, failed] = [0, 0];
     const watching = (async () => {
-      while (!(await isOver()) && reads.length < most) await pause();
+      while (!(await isDone()) && reads.length < intervalsMax) await pause();
       endedMs = Date.now();
     })();
-    while (endedMs === 0 && reads.length < most) {
+    while (endedMs === 0 && reads.length < intervalsMax) {
       const { get, set } = await runLoad({ ...LOAD, ports, perSecond: this.#rate }, Math.random);
       reads.push(get.quantileMs(0.99));
       writes.push(set.quantileMs(0.99));
@@ -172,35 +180,35 @@ class Rebuild {
     return { reads, writes, endedMs, failed };
   }
 
-  /** Three of four nodes have each key. */
-  #rateIn(ms: number): string {
-    return `${count(Math.round((750 * this.#keys) / ms))} keys a second`;
+  /** With three replicas on four nodes, a node receives three quarters of the keys. */
+  #formatRate(ms: number): string {
+    return `${count(Math.round((750 * this.#keys) / ms))} keys per second`;
   }
 
-  #row(what: string, figure: string): void {
-    this.#say(what.padEnd(48) + figure.padStart(44));
+  #row(label: string, figure: string): void {
+    this.#report(label.padEnd(48) + figure.padStart(44));
   }
 }
 
-interface Spans {
-  /** The 99th percentiles of reads and of writes in milliseconds, one for each span. */
+interface Intervals {
+  /** The 99th percentiles of reads and of writes in milliseconds, one for each interval. */
   readonly reads: readonly number[];
   readonly writes: readonly number[];
   readonly failed: number;
   readonly endedMs: number;
 }
 
-interface TopologyAnswer {
+interface TopologyResponse {
   readonly members: readonly { readonly name: string; readonly slots: number }[];
   readonly moves?: unknown;
 }
 
-async function topologyOf({ httpUrl }: RunningNode): Promise<unknown> {
+async function fetchTopology({ httpUrl }: RunningNode): Promise<unknown> {
   const response = await fetch(`${httpUrl}/v1/topology`);
   return await response.json();
 }
 
-function spanText({ reads, writes, failed }: Spans): string {
+function formatIntervals({ reads, writes, failed }: Intervals): string {
   const [get, set] = [reads, writes].map((p99s) => {
     const sorted = p99s.toSorted((a, b) => a - b);
     return `${sorted[sorted.length >> 1]?.toFixed(1)} (${sorted.at(-1)?.toFixed(1)})`;

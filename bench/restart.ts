@@ -3,7 +3,7 @@
 //
 //   npm run bench -- restart                              a log of 1 GB, then tables of 10 GB
 //   npm run bench -- restart --log 0 --tables 1gb         tables only
-//   npm run bench -- restart --write                      into docs/benchmarks.md
+//   npm run bench -- restart --write                      updates docs/benchmarks.md
 //
 // Both are started as processes and sent PING until they reply PONG instead of LOADING. Both find
 // their files in the page cache. A node has a log of that size only if its memtable is as large,

@@ -2,12 +2,12 @@
 //
 //   npm run bench -- scale
 //
-// Three nodes that may become six get twice as many requests, which are too many for them. The
-// cluster says how many nodes it wants, and they are started at once, as an operator's machines
-// would be. It is calm when no slot moves and no node is busy for more than 70 % of the time.
+// A cluster that may scale from three to six nodes is overloaded by twice its usual traffic. It
+// reports its desired size, and the missing nodes are started immediately. The cluster is stable
+// when no slot is moving and no node's utilization exceeds 70 %.
 //
-// All nodes share this machine, so more of them are no faster. How busy one is follows from its
-// number of requests (`scale-requests`).
+// All nodes share this machine, so more nodes are no faster. A node's utilization is derived from
+// its request rate (`scale-requests`).
 
 import { parseArgs } from 'node:util';
 import type { ClusterStatus, ScaleReport, TopologyReport } from '../src/node/store.ts';
@@ -19,24 +19,24 @@ import { fillKeys, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- scale
-  --keys 1000000     of 100 bytes
+  --keys 1000000     the number of keys, with 100-byte values
   --after 120        seconds for which the load must be high (scale-up-after)
-  --write            into docs/benchmarks.md`;
+  --write            writes the results into docs/benchmarks.md`;
 
 type Print = (line: string) => void;
 
 const NODES = 3;
-/** Requests a second that keep a node fully busy. */
-const FULL = 500;
-/** The first nodes are busy for half of the time. */
-const RATE = (NODES * FULL) / 2;
-const SPAN = { connectionsPerPort: 2, seconds: 5, deadlineMs: 1_000 };
-const CALM_SPANS = 4;
+/** The request rate at which a node counts as fully utilized. */
+const NODE_CAPACITY = 500;
+/** The initial nodes are 50 % utilized at this rate. */
+const RATE = (NODES * NODE_CAPACITY) / 2;
+const INTERVAL = { connectionsPerPort: 2, seconds: 5, deadlineMs: 1_000 };
+const STEADY_INTERVALS = 4;
 const BUSY_MAX = 0.7;
 const POLL_MS = 500;
-/** A cluster that has just started wants no other number for so many times `--after`. */
-const REST = 2.6;
-const SPANS_MAX = 240;
+/** After its start, a cluster does not scale for this multiple of `--after`. */
+const COOLDOWN_FACTOR = 2.6;
+const INTERVALS_MAX = 240;
 
 export async function run(print: Print, args: readonly string[] = []): Promise<void> {
   const { values } = parseArgs({
@@ -53,112 +53,114 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   const [keys, after] = [Number(values.keys), Number(values.after)];
   print(describeMachine());
   const lines: string[] = [];
-  const say = (what: string, figure: string) => {
-    const line = what.padEnd(56) + figure.padStart(36);
+  const report = (label: string, figure: string) => {
+    const line = label.padEnd(56) + figure.padStart(36);
     lines.push(line);
     print(line);
   };
-  const flags = ['--scale', `${NODES}..${2 * NODES}`, '--scale-requests', String(FULL)];
+  const flags = ['--scale', `${NODES}..${2 * NODES}`, '--scale-requests', String(NODE_CAPACITY)];
   const cluster = await startCluster({
     nodes: NODES,
     flags: [...flags, '--scale-up-after', `${after}s`],
   });
   try {
-    await new Doubling(cluster, say).run(keys, REST * 1_000 * after);
+    await new Doubling(cluster, report).run(keys, COOLDOWN_FACTOR * 1_000 * after);
   } finally {
     await cluster.stop();
   }
   if (!values.write) return;
-  const title = 'Twice as many requests, and the cluster grows';
+  const title = 'Autoscaling after the traffic doubles';
   const command = `bench -- scale --keys ${keys} --after ${after}`;
   page.write({ name: 'scale', title, command, lines });
 }
 
 class Doubling {
   readonly #cluster: RunningCluster;
-  readonly #say: (what: string, figure: string) => void;
-  /** Of the nodes that are ready. */
+  readonly #report: (label: string, figure: string) => void;
+  /** The client ports of the nodes that are ready. */
   readonly #ports: number[];
 
-  constructor(cluster: RunningCluster, say: (what: string, figure: string) => void) {
+  constructor(cluster: RunningCluster, report: (label: string, figure: string) => void) {
     this.#cluster = cluster;
-    this.#say = say;
+    this.#report = report;
     this.#ports = cluster.nodes.map(({ port }) => port);
   }
 
-  async run(count: number, restMs: number): Promise<void> {
+  async run(count: number, cooldownMs: number): Promise<void> {
     const ports = [...this.#ports];
     const keys = new BulkKeys({ count, valueBytes: 100, seed: 1 });
     await new BulkLoad(keys, ports).write();
     await fillKeys(ports[0] as number);
-    // Whoever decides would take these writes for traffic, for minutes.
+    // Restart the nodes, or the autoscaler would count these writes as traffic for minutes.
     for (const index of ports.keys()) {
       await this.#cluster.kill(index, 'SIGTERM');
       await this.#cluster.restart(index);
     }
-    const restedMs = Date.now() + restMs;
-    const isOver = (spans: number) => () => spans-- <= 0;
-    await this.#load(RATE, () => Date.now() >= restedMs);
+    const cooldownEndMs = Date.now() + cooldownMs;
+    const isDone = (intervals: number) => () => intervals-- <= 0;
+    await this.#load(RATE, () => Date.now() >= cooldownEndMs);
     const nodes = `${NODES} nodes with ${count.toLocaleString('en')} keys`;
-    this.#say(
-      `${nodes}, ${RATE} requests a second: p99`,
-      await this.#load(RATE, isOver(CALM_SPANS)),
+    this.#report(
+      `${nodes}, ${RATE} requests per second: p99`,
+      await this.#load(RATE, isDone(STEADY_INTERVALS)),
     );
 
-    const fromMs = Date.now();
-    const since = () => `${((Date.now() - fromMs) / 1_000).toFixed(1)} s`;
-    let isCalm = false;
+    const startMs = Date.now();
+    const since = () => `${((Date.now() - startMs) / 1_000).toFixed(1)} s`;
+    let isStable = false;
     const growing = this.#grow(since).then(() => {
-      isCalm = true;
+      isStable = true;
     });
-    const meanwhile = await this.#load(2 * RATE, () => isCalm);
+    const meanwhile = await this.#load(2 * RATE, () => isStable);
     await growing;
-    this.#say('  p99 meanwhile', meanwhile);
-    this.#say('  p99 afterwards', await this.#load(2 * RATE, isOver(CALM_SPANS)));
+    this.#report('  p99 meanwhile', meanwhile);
+    this.#report('  p99 afterwards', await this.#load(2 * RATE, isDone(STEADY_INTERVALS)));
   }
 
-  /** Starts as many nodes as the cluster wants, and waits until it is calm. */
+  /** Starts the nodes that the cluster requests, and waits until it is stable. */
   async #grow(since: () => string): Promise<void> {
     const { nodes } = this.#cluster;
     let wanted = nodes.length;
     while (wanted <= nodes.length) {
       await pause();
-      wanted = (await this.#ask<ScaleReport>('scale')).wanted;
+      wanted = (await this.#fetch<ScaleReport>('scale')).wanted;
     }
-    this.#say(`${2 * RATE} requests a second: ${wanted} nodes wanted after`, since());
+    this.#report(`${2 * RATE} requests per second: ${wanted} nodes requested after`, since());
     while (nodes.length < wanted) this.#ports.push((await this.#cluster.join()).port);
-    this.#say('  the new ones are ready after', since());
-    while (!(await this.#isCalm(wanted))) await pause();
-    this.#say('  they have their share, and no node is too busy, after', since());
+    this.#report('  the new nodes are ready after', since());
+    while (!(await this.#isStable(wanted))) await pause();
+    this.#report('  the cluster is balanced and stable after', since());
   }
 
-  async #isCalm(wanted: number): Promise<boolean> {
-    const { members } = await this.#ask<ClusterStatus>('status');
-    const { moves } = await this.#ask<TopologyReport>('topology');
+  async #isStable(wanted: number): Promise<boolean> {
+    const { members } = await this.#fetch<ClusterStatus>('status');
+    const { moves } = await this.#fetch<TopologyReport>('topology');
     const serving = members.filter(({ slots }) => slots > 0);
-    const isCalm = serving.every(({ health }) => (health.load.busyPercent ?? 0) <= 100 * BUSY_MAX);
-    return serving.length === wanted && moves === undefined && isCalm;
+    const isStable = serving.every(
+      ({ health }) => (health.load.busyPercent ?? 0) <= 100 * BUSY_MAX,
+    );
+    return serving.length === wanted && moves === undefined && isStable;
   }
 
-  async #ask<Answer>(what: string): Promise<Answer> {
+  async #fetch<Body>(path: string): Promise<Body> {
     const { httpUrl } = this.#cluster.nodes[0] as RunningNode;
-    return (await (await fetch(`${httpUrl}/v1/${what}`)).json()) as Answer;
+    return (await (await fetch(`${httpUrl}/v1/${path}`)).json()) as Body;
   }
 
-  /** Loads all nodes, each span those that are there, and says what the clients noticed. */
-  async #load(perSecond: number, isOver: () => boolean): Promise<string> {
+  /** Loads the nodes that are ready in each interval, and formats the latency and failures. */
+  async #load(perSecond: number, isDone: () => boolean): Promise<string> {
     const p99s: number[] = [];
     let failed = 0;
-    while (!isOver() && p99s.length < SPANS_MAX) {
+    while (!isDone() && p99s.length < INTERVALS_MAX) {
       const ports = [...this.#ports];
-      const { get, set } = await runLoad({ ...SPAN, ports, perSecond }, Math.random);
+      const { get, set } = await runLoad({ ...INTERVAL, ports, perSecond }, Math.random);
       const all = get.plus(set);
       p99s.push(all.quantileMs(0.99));
       failed += all.due - all.done;
     }
     const sorted = p99s.toSorted((a, b) => a - b);
-    const usual = sorted[sorted.length >> 1]?.toFixed(1);
-    return `${usual} (at most ${sorted.at(-1)?.toFixed(1)}) ms; ${failed} failed`;
+    const medianMs = sorted[sorted.length >> 1]?.toFixed(1);
+    return `${medianMs} (at most ${sorted.at(-1)?.toFixed(1)}) ms; ${failed} failed`;
   }
 }
 

@@ -1,11 +1,11 @@
-// What clients of two nodes notice when the third one has trouble: it freezes (SIGSTOP leaves its
-// connections open), resumes, and then answers up to 100 ms late (frozen for 100 of every 120 ms).
-// Real processes and signals; the product has no code for this.
+// Client latency on two nodes while the third node is faulty: it freezes (SIGSTOP leaves its
+// connections open), resumes, and then replies up to 100 ms late (frozen for 100 of every 120 ms).
+// The faults are injected with signals, so the product needs no test hooks.
 //
 //   npm run bench -- slow
 //   npm run bench -- slow --rate 2000 --seconds 6
 //
-// The first second of each trouble has its own row, because it shows the cost of detection. N=3 R=2
+// The first second of each fault has its own row, because it shows the cost of detection. N=3 R=2
 // W=2, synced. The load is an open loop, and shares the cores with the nodes.
 
 import { parseArgs } from 'node:util';
@@ -16,13 +16,13 @@ import type { LoadFigures } from './load/load-figures.ts';
 import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- slow
-  --rate 2000        requests a second, half of them reads
-  --seconds 6        of each phase`;
+  --rate 2000        requests per second, half of them reads
+  --seconds 6        the duration of each phase`;
 
 const CONNECTIONS = 8;
 const STOPPED_MS = 100;
 const RUNNING_MS = 20;
-const SEEDED = 1_664_525;
+const LCG_MULTIPLIER = 1_664_525;
 
 export async function run(print: (line: string) => void, args: readonly string[] = []) {
   const { values } = parseArgs({
@@ -35,11 +35,16 @@ export async function run(print: (line: string) => void, args: readonly string[]
   });
   if (values.help) return print(HELP);
   print(describeMachine());
-  print(`${values.rate} requests a second from the same cores, half of them reads`);
+  print(`${values.rate} requests per second from the same cores, half of them reads`);
   const cluster = await startCluster({ nodes: 3 });
   try {
     await fillKeys(cluster.nodes[0]?.port as number);
-    const bench = new SlowBench(cluster, Number(values.rate), Number(values.seconds), print);
+    const bench = new SlowNodeBenchmark(
+      cluster,
+      Number(values.rate),
+      Number(values.seconds),
+      print,
+    );
     await bench.run();
   } finally {
     process.kill(cluster.nodes[2]?.pid as number, 'SIGCONT');
@@ -47,12 +52,12 @@ export async function run(print: (line: string) => void, args: readonly string[]
   }
 }
 
-class SlowBench {
+class SlowNodeBenchmark {
   readonly #cluster: RunningCluster;
   readonly #rate: number;
   readonly #seconds: number;
   readonly #print: (line: string) => void;
-  readonly #dice: () => number;
+  readonly #random: () => number;
   #healthy: LoadResult | undefined;
 
   constructor(
@@ -66,29 +71,29 @@ class SlowBench {
     this.#seconds = seconds;
     this.#print = print;
     let state = 1;
-    this.#dice = () => {
-      state = (Math.imul(state, SEEDED) + 1_013_904_223) >>> 0;
+    this.#random = () => {
+      state = (Math.imul(state, LCG_MULTIPLIER) + 1_013_904_223) >>> 0;
       return state / 2 ** 32;
     };
   }
 
   async run(): Promise<void> {
     const pid = this.#cluster.nodes[2]?.pid as number;
-    this.#print(row('', ['p50 ms', 'p99 ms', 'p99.9 ms', 'max ms', 'p99 ×', 'errors']));
+    this.#print(row('', ['p50 ms', 'p99 ms', 'p99.9 ms', 'max ms', 'p99 ratio', 'errors']));
     await this.#load(1);
     this.#healthy = await this.#phase('healthy', this.#seconds);
     process.kill(pid, 'SIGSTOP');
     await this.#phase('stopped, first second', 1);
     await this.#phase('stopped', this.#seconds);
     process.kill(pid, 'SIGCONT');
-    await this.#phase('goes on, first second', 1);
+    await this.#phase('resumed, first second', 1);
     await this.#phase('healthy again', this.#seconds);
-    const stutter = stutterOf(pid);
-    await this.#phase('late, first second', 1);
-    await this.#phase('late', this.#seconds);
+    const stutter = startStutter(pid);
+    await this.#phase('slow, first second', 1);
+    await this.#phase('slow', this.#seconds);
     stutter.stop();
-    await this.#phase('well, first second', 1);
-    await this.#phase('healthy at last', this.#seconds);
+    await this.#phase('recovered, first second', 1);
+    await this.#phase('recovered', this.#seconds);
     await this.#printHedges();
   }
 
@@ -104,38 +109,37 @@ class SlowBench {
 
   #load(seconds: number): Promise<LoadResult> {
     const ports = this.#cluster.nodes.slice(0, 2).map(({ port }) => port);
-    const plan = { ports, connectionsPerPort: CONNECTIONS, perSecond: this.#rate, seconds };
-    return runLoad({ ...plan, deadlineMs: 1_000 }, this.#dice);
+    const options = { ports, connectionsPerPort: CONNECTIONS, perSecond: this.#rate, seconds };
+    return runLoad({ ...options, deadlineMs: 1_000 }, this.#random);
   }
 
   #cells(kind: LoadKind, figures: LoadFigures): string[] {
     const quantiles = [0.5, 0.99, 0.999, 1].map((share) => figures.quantileMs(share));
     const healthyMs = this.#healthy?.[kind].quantileMs(0.99) ?? (quantiles[1] as number);
     const ratio = (quantiles[1] as number) / healthyMs;
-    const failed = figures.errors + figures.shed + figures.unanswered;
-    return [...quantiles.map((ms) => ms.toFixed(1)), ratio.toFixed(2), `${failed}`];
+    return [...quantiles.map((ms) => ms.toFixed(1)), ratio.toFixed(2), `${figures.failed}`];
   }
 
   async #printHedges(): Promise<void> {
     for (const node of this.#cluster.nodes.slice(0, 2) as RunningNode[]) {
       const metrics = await metricsOf(node);
-      const of = (what: string) => metrics(`kvorum_read_hedges_total{what="${what}"}`);
+      const hedges = (what: string) => metrics(`kvorum_read_hedges_total{what="${what}"}`);
       const reads = metrics('kvorum_reads_total{outcome="found"}');
-      const share = ((100 * of('asked')) / reads).toFixed(1);
-      const counts = `${of('asked')} hedges (${share} % of its reads), ${of('won')} won`;
-      this.#print(`${node.name}: ${counts}, ${of('denied')} denied, ${of('probe')} probes`);
+      const share = ((100 * hedges('asked')) / reads).toFixed(1);
+      const counts = `${hedges('asked')} hedged requests (${share} % of its reads), ${hedges('won')} won`;
+      this.#print(`${node.name}: ${counts}, ${hedges('denied')} denied, ${hedges('probe')} probes`);
     }
   }
 }
 
 /** Freezes the process most of the time, so that requests wait 50 ms on average. */
-function stutterOf(pid: number): { stop(): void } {
+function startStutter(pid: number): { stop(): void } {
   let timer: NodeJS.Timeout;
   const stop = () => {
     process.kill(pid, 'SIGSTOP');
-    timer = setTimeout(goOn, STOPPED_MS);
+    timer = setTimeout(resume, STOPPED_MS);
   };
-  const goOn = () => {
+  const resume = () => {
     process.kill(pid, 'SIGCONT');
     timer = setTimeout(stop, RUNNING_MS);
   };
@@ -149,5 +153,5 @@ function stutterOf(pid: number): { stop(): void } {
 }
 
 function row(name: string, cells: readonly string[]): string {
-  return [name.padEnd(28), ...cells.map((cell) => cell.padStart(10))].join('');
+  return [name.padEnd(30), ...cells.map((cell) => cell.padStart(10))].join('');
 }

@@ -5,8 +5,8 @@
 //
 // A context has one entry for each node that ever coordinated a write of the key, however many
 // clients there are. Bytes are those of the real encoding. Times are those of a real node (N=1,
-// synced) with REQUESTS_UNDER_WAY commands in flight on one connection, and for the pure code
-// processor time alone.
+// synced) with REQUESTS_IN_FLIGHT commands in flight on one connection, and CPU time alone
+// for the pure code.
 
 import { parseArgs } from 'node:util';
 import type { KeyspaceNumber } from '../src/base/ids.ts';
@@ -19,16 +19,17 @@ import { parseWritten } from '../src/client/kv-reply.ts';
 import type { RespConnection } from '../src/client/resp-connection.ts';
 import { startCluster } from '../test/cluster-fixture.ts';
 import { FiguresPage } from './figures-page.ts';
+import { median } from './median.ts';
 
 const KEYSPACE = 1 as KeyspaceNumber;
 const VALUE = Buffer.alloc(100, 'v');
-/** Milliseconds since 1970 on a day in 2026, from which incarnations and times are made. */
-const THEN_MS = 1_790_000_000_000;
+/** A realistic Unix time, from which incarnations and timestamps are derived. */
+const BASE_TIME_MS = 1_790_000_000_000;
 const UPDATES = 1_000;
 const KEYS = 1_000;
 const ROUNDS = 5;
-const WRITES_A_ROUND = 20_000;
-const REQUESTS_UNDER_WAY = 64;
+const WRITES_PER_ROUND = 20_000;
+const REQUESTS_IN_FLIGHT = 64;
 const PURE_WRITES = 200_000;
 
 export async function run(
@@ -45,16 +46,19 @@ export async function run(
   page.write({ name: 'versions', title, command: 'bench -- versions', lines });
 }
 
-/** An object after one write by each of these nodes, which had seen the previous write or none. */
-function written(nodes: readonly number[], how: 'one after another' | 'at once'): StoredObject {
+/** Returns the object after one write by each node, made sequentially or concurrently. */
+function objectAfterWrites(
+  nodes: readonly number[],
+  order: 'sequential' | 'concurrent',
+): StoredObject {
   let object = EMPTY_OBJECT;
   const counters = new Map<number, number>();
   for (const [n, node] of nodes.entries()) {
     const counter = (counters.get(node) ?? 0) + 1;
     counters.set(node, counter);
-    const dot = { actor: actorOf(node, THEN_MS / 60_000 - 2e7), counter };
-    const seen = how === 'at once' ? EMPTY_VECTOR : object.context;
-    const time = (THEN_MS + n) * 2 ** 8;
+    const dot = { actor: actorOf(node, BASE_TIME_MS / 60_000 - 2e7), counter };
+    const seen = order === 'concurrent' ? EMPTY_VECTOR : object.context;
+    const time = (BASE_TIME_MS + n) * 2 ** 8;
     const sibling = { dot, time, expiresAt: 0, isTombstone: false, value: VALUE };
     object = writeSibling(object, seen, sibling);
   }
@@ -62,63 +66,63 @@ function written(nodes: readonly number[], how: 'one after another' | 'at once')
 }
 
 function bytesLines(): string[] {
-  const turns = (writers: number, count: number) => {
+  const roundRobin = (writers: number, count: number) => {
     return Array.from({ length: count }, (_, n) => 1 + 7_919 * (n % writers));
   };
   const rows: [string, StoredObject][] = [
     ...[1, 3, 10].map((writers): [string, StoredObject] => [
-      `${writers} in turn`,
-      written(turns(writers, writers), 'one after another'),
+      `${writers} sequential`,
+      objectAfterWrites(roundRobin(writers, writers), 'sequential'),
     ]),
     ...[1, 3, 10].map((writers): [string, StoredObject] => [
-      `${writers} in turn, ${UPDATES.toLocaleString('en')} updates`,
-      written(turns(writers, UPDATES), 'one after another'),
+      `${writers} sequential, ${UPDATES.toLocaleString('en')} updates`,
+      objectAfterWrites(roundRobin(writers, UPDATES), 'sequential'),
     ]),
     ...[3, 10].map((writers): [string, StoredObject] => [
-      `${writers} at once, nobody merged`,
-      written(turns(writers, writers), 'at once'),
+      `${writers} concurrent, not merged`,
+      objectAfterWrites(roundRobin(writers, writers), 'concurrent'),
     ]),
   ];
   return [
-    'bytes of a stored object beside its values of 100 B, and of its context for clients',
+    'overhead of a stored object with 100-byte values, and the length of its client context',
     row('writers', ['siblings', 'entries', 'object, B', 'context, chars']),
     ...rows.map(([title, object]) => {
       const { context, siblings } = object;
-      const beside = encodeObject(object).length - siblings.length * VALUE.length;
+      const overheadBytes = encodeObject(object).length - siblings.length * VALUE.length;
       const text = encodeContext(context, KEYSPACE);
-      return row(title, [siblings.length, context.length, beside, text.length].map(String));
+      return row(title, [siblings.length, context.length, overheadBytes, text.length].map(String));
     }),
   ];
 }
 
 /**
- * Median processor time of ROUNDS rounds to decode an object, write to it and encode it, like a
- * replica.
+ * Measures the median CPU time to decode an object, write to it and encode it, as a replica
+ * does.
  */
 function pureLines(): string[] {
   const rows = [1, 3, 10].map((writers) => {
     const nodes = Array.from({ length: writers }, (_, n) => 1 + 7_919 * n);
-    const object = written(nodes, 'one after another');
+    const object = objectAfterWrites(nodes, 'sequential');
     const bytes = encodeObject(object);
     const text = encodeContext(object.context, KEYSPACE);
-    const actor = actorOf(1, THEN_MS / 60_000 - 2e7);
-    const time = (THEN_MS + UPDATES) * 2 ** 8;
+    const actor = actorOf(1, BASE_TIME_MS / 60_000 - 2e7);
+    const time = (BASE_TIME_MS + UPDATES) * 2 ** 8;
     const write = (n: number, seenOf: (known: StoredObject) => StoredObject['context']) => {
       const known = decodeObject(bytes);
       const dot = { actor, counter: n + 2 };
       const sibling = { dot, time, expiresAt: 0, isTombstone: false, value: VALUE };
       return encodeObject(writeSibling(known, seenOf(known), sibling)).length;
     };
-    const blind = nanoseconds((n) => write(n, ({ context }) => context));
-    const informed = nanoseconds((n) => write(n, () => decodeContext(text, KEYSPACE)));
-    const cells = [blind, informed].map((ns) => ns.toFixed(0));
-    return row(`${writers} in turn`, [...cells, `${(informed / blind).toFixed(2)}×`]);
+    const blind = measureNs((n) => write(n, ({ context }) => context));
+    const withContext = measureNs((n) => write(n, () => decodeContext(text, KEYSPACE)));
+    const cells = [blind, withContext].map((ns) => ns.toFixed(0));
+    return row(`${writers} sequential`, [...cells, `${(withContext / blind).toFixed(2)}×`]);
   });
   const head = row('writers', ['blind', 'with context', 'ratio']);
-  return ['decode, replace, encode: ns of the processor for a write', head, ...rows];
+  return ['decode, replace, encode: ns of CPU time per write', head, ...rows];
 }
 
-function nanoseconds(write: (n: number) => number): number {
+function measureNs(write: (n: number) => number): number {
   const rounds = Array.from({ length: ROUNDS }, () => {
     const before = process.cpuUsage();
     let bytes = 0;
@@ -139,56 +143,52 @@ async function writeLines(): Promise<string[]> {
     const kinds: [string, (key: number) => Promise<unknown>][] = [
       ['SET', (key) => connection.send('SET', `k${key}`, VALUE)],
       ['KV.PUT, blind', (key) => connection.send('KV.PUT', `k${key}`, VALUE)],
-      ['KV.PUT, with context', (key) => putInformed(connection, key, contexts)],
+      ['KV.PUT, with context', (key) => putWithContext(connection, key, contexts)],
     ];
     const figures = kinds.map((): number[] => []);
     for (let round = 0; round < ROUNDS; round++) {
-      for (const [place, [, write]] of kinds.entries()) {
-        // Blind writes since the last read would make siblings of writes with an old context.
-        for (let key = 0; key < KEYS; key++) contexts[key] = await contextOf(connection, key);
-        figures[place]?.push(await perSecond(write));
+      for (const [index, [, write]] of kinds.entries()) {
+        // Refresh the contexts: after blind writes, a stale context would create siblings.
+        for (let key = 0; key < KEYS; key++)
+          contexts[key] = await overwriteAndGetContext(connection, key);
+        figures[index]?.push(await measureRate(write));
       }
     }
     await connection.close();
     const rates = figures.map(median);
-    const rows = kinds.map(([title], place) => {
-      const rate = rates[place] ?? Number.NaN;
+    const rows = kinds.map(([title], index) => {
+      const rate = rates[index] ?? Number.NaN;
       const ratio = `${(rate / (rates[1] ?? Number.NaN)).toFixed(2)}×`;
       return row(title, [`${(rate / 1_000).toFixed(1)} k`, ratio]);
     });
-    const what = `${REQUESTS_UNDER_WAY} commands under way, one connection, one node, synced`;
-    return [`writes per second: ${what}`, row('', ['per second', 'beside blind']), ...rows];
+    const conditions = `${REQUESTS_IN_FLIGHT} commands in flight, one connection, one node, synced`;
+    return [`writes per second: ${conditions}`, row('', ['per second', '÷ blind']), ...rows];
   } finally {
     await cluster.stop();
   }
 }
 
-async function contextOf(connection: RespConnection, key: number): Promise<string> {
+async function overwriteAndGetContext(connection: RespConnection, key: number): Promise<string> {
   const reply = parseWritten(await connection.send('KV.PUT', `k${key}`, VALUE));
   return reply.isApplied ? reply.context : '';
 }
 
-async function putInformed(connection: RespConnection, key: number, contexts: string[]) {
+async function putWithContext(connection: RespConnection, key: number, contexts: string[]) {
   const words = ['KV.PUT', `k${key}`, VALUE, 'CONTEXT', contexts[key] as string];
   const reply = parseWritten(await connection.send(...words));
   if (reply.isApplied) contexts[key] = reply.context;
 }
 
 /** Writes per second. Each concurrent writer has its own keys. */
-async function perSecond(write: (key: number) => Promise<unknown>): Promise<number> {
-  const fromMs = performance.now();
-  const rounds = WRITES_A_ROUND / REQUESTS_UNDER_WAY;
-  const writers = Array.from({ length: REQUESTS_UNDER_WAY }, async (_, writer) => {
-    const keys = Math.floor(KEYS / REQUESTS_UNDER_WAY);
+async function measureRate(write: (key: number) => Promise<unknown>): Promise<number> {
+  const startMs = performance.now();
+  const rounds = WRITES_PER_ROUND / REQUESTS_IN_FLIGHT;
+  const writers = Array.from({ length: REQUESTS_IN_FLIGHT }, async (_, writer) => {
+    const keys = Math.floor(KEYS / REQUESTS_IN_FLIGHT);
     for (let n = 0; n < rounds; n++) await write(writer * keys + (n % keys));
   });
   await Promise.all(writers);
-  return WRITES_A_ROUND / ((performance.now() - fromMs) / 1_000);
-}
-
-function median(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.floor(sorted.length / 2)] ?? Number.NaN;
+  return WRITES_PER_ROUND / ((performance.now() - startMs) / 1_000);
 }
 
 function row(title: string, cells: readonly string[]): string {

@@ -13,7 +13,7 @@ import { mkdirSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { parseArgs } from 'node:util';
 import { FiguresPage } from '../figures-page.ts';
-import { installedRivals, rivalNamed } from '../rivals/installed-rivals.ts';
+import { installedRivals, loadRival } from '../rivals/installed-rivals.ts';
 import { Figures } from './figures.ts';
 import { LARGE_KEYS } from './large-values.ts';
 import { reportLines } from './report.ts';
@@ -23,19 +23,19 @@ import { ENTRY_BYTES, LARGE_VALUE_BYTES } from './workload.ts';
 type Print = (line: string) => void;
 
 const HELP = `npm run bench -- engine
-  --keys 1000000     how many
-  --rounds 3         how often each engine is measured
-  --only a,b         of kvorum, classic-level, lmdb, rocksdb-native
-  --phases a,b       of ${PHASES.join(', ')}
-  --seconds 120      what can be done in part (all but fills) ends after so long
-  --under DIR        where the data is written while it runs; the temporary directory
-  --write            into docs/benchmarks.md, in the place of what stood there for this command`;
+  --keys 1000000     the number of keys
+  --rounds 3         the number of measurements of each engine
+  --only a,b         engines: kvorum, classic-level, lmdb, rocksdb-native
+  --phases a,b       phases: ${PHASES.join(', ')}
+  --seconds 120      the time limit of each phase except the fills
+  --under DIR        the directory for the data; by default the temporary directory
+  --write            writes the results into docs/benchmarks.md`;
 
 /**
- * Space per byte of data to reserve: LMDB, whose pages are half full and copied on write, takes
- * most.
+ * The disk space to reserve per byte of data. LMDB needs the most, because its pages are half
+ * full and copied on write.
  */
-const SPACE_AT_WORST = 6;
+const SPACE_FACTOR = 6;
 
 export async function run(print: Print, args: readonly string[] = []): Promise<void> {
   const { values } = parseArgs({
@@ -55,11 +55,11 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   const page = new FiguresPage();
   const keys = Number(values.keys);
   const rounds = Number(values.rounds);
-  const phases = phasesFrom(values.phases);
+  const phases = parsePhases(values.phases);
   const { under } = values;
   checkSpace(under, keys);
   if (phases.includes('large')) checkSpace(under, LARGE_KEYS * (LARGE_VALUE_BYTES / ENTRY_BYTES));
-  const engines = await enginesFrom(print, values.only);
+  const engines = await selectEngines(print, values.only);
   const figures = new Figures();
   for (let seed = 1; seed <= rounds; seed++) {
     for (const engine of engines) {
@@ -80,33 +80,36 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   });
 }
 
-function phasesFrom(text: string): Phase[] {
+function parsePhases(text: string): Phase[] {
   return text.split(',').map((name) => {
     const phase = PHASES.find((each) => each === name);
-    if (phase === undefined) throw new Error(`no phase is called ${name}: ${PHASES.join(', ')}`);
+    if (phase === undefined)
+      throw new Error(`unknown phase ${name}; the phases are ${PHASES.join(', ')}`);
     return phase;
   });
 }
 
 /** The engines named in `only`, or all that run on this machine. */
-export async function enginesFrom(print: Print, only: string | undefined): Promise<string[]> {
-  const asked = only?.split(',');
-  return (await installedRivals(print)).filter((name) => asked?.includes(name) ?? true);
+export async function selectEngines(print: Print, only: string | undefined): Promise<string[]> {
+  const requested = only?.split(',');
+  return (await installedRivals(print)).filter((name) => requested?.includes(name) ?? true);
 }
 
 /** Throws if the disk has too little free space. */
 export function checkSpace(under: string, keys: number): void {
   mkdirSync(under, { recursive: true });
   const { bavail, bsize } = statfsSync(under);
-  const needed = keys * ENTRY_BYTES * SPACE_AT_WORST;
+  const needed = keys * ENTRY_BYTES * SPACE_FACTOR;
   if (bavail * bsize > needed) return;
   const gigabytes = (bytes: number) => `${(bytes / 1e9).toFixed(1)} GB`;
   throw new Error(`${keys} keys may need ${gigabytes(needed)} under ${under}`);
 }
 
 function remarks(engines: readonly string[]): string[] {
-  const own = engines.map((name) => [name, rivalNamed(name).remark] as const);
-  const lines = own.filter(([, remark]) => remark !== '').map(([name, it]) => `${name}: ${it}`);
-  const shared = 'files are read through the page cache of the system by all of them';
-  return ['', ...lines, `budgets of block cache and memtable are the same; ${shared}`];
+  const remarksByEngine = engines.map((name) => [name, loadRival(name).remark] as const);
+  const lines = remarksByEngine
+    .filter(([, remark]) => remark !== '')
+    .map(([name, remark]) => `${name}: ${remark}`);
+  const shared = 'all engines read files through the page cache';
+  return ['', ...lines, `block cache and memtable sizes are equal; ${shared}`];
 }

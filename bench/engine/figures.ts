@@ -24,10 +24,10 @@ export class Figures {
   async measure(engine: string, options: TrialOptions): Promise<void> {
     const args = ['--expose-gc', TRIAL, engine, JSON.stringify(options)];
     const trial = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
-    const ended = new Promise<number | null>((resolve) => trial.once('close', resolve));
+    const exited = new Promise<number | null>((resolve) => trial.once('close', resolve));
     const lines = (await text(trial.stdout)).trim().split('\n');
-    const code = await ended;
-    if (code !== 0) throw new Error(`the trial of ${engine} ended with ${code}`);
+    const code = await exited;
+    if (code !== 0) throw new Error(`the trial of ${engine} exited with code ${code}`);
     const phases = this.#byEngine.get(engine) ?? new Map<string, Measured[]>();
     this.#byEngine.set(engine, phases);
     for (const line of lines) {
@@ -42,14 +42,18 @@ export class Figures {
   }
 
   /** Median of the rounds; NaN if the engine does not support the phase. */
-  median(engine: string, phase: string, of: (measured: Measured) => number | undefined): number {
-    const each = (this.#byEngine.get(engine)?.get(phase) ?? []).map(of);
+  median(
+    engine: string,
+    phase: string,
+    select: (measured: Measured) => number | undefined,
+  ): number {
+    const each = (this.#byEngine.get(engine)?.get(phase) ?? []).map(select);
     return median(each.filter((value) => value !== undefined));
   }
 
   /** Maximum of the rounds; -Infinity if the engine does not support the phase. */
-  worst(engine: string, phase: string, of: (measured: Measured) => number): number {
-    return Math.max(...(this.#byEngine.get(engine)?.get(phase) ?? []).map(of));
+  worst(engine: string, phase: string, select: (measured: Measured) => number): number {
+    return Math.max(...(this.#byEngine.get(engine)?.get(phase) ?? []).map(select));
   }
 
   /**

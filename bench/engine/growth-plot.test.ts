@@ -9,7 +9,7 @@ const points = [
 ];
 const PANEL = { title: 'get, µs', lines: [{ name: 'ours', points }] };
 
-test('what was measured is drawn, what was not is left out', () => {
+test('measured points are drawn, and missing points are omitted', () => {
   const svg = growthPlot('Growth', [PANEL, PANEL]);
   ok(!svg.includes('NaN') && !svg.includes('undefined'), svg);
   equal(svg.match(/<circle/g)?.length, 4);
@@ -18,7 +18,7 @@ test('what was measured is drawn, what was not is left out', () => {
   match(svg, /prefers-color-scheme: dark/);
 });
 
-test('zero lies at the bottom, the greatest value below the top', () => {
+test('the y axis starts at zero and includes the largest value', () => {
   const heights = [...growthPlot('', [PANEL]).matchAll(/cy="([\d.]+)"/g)].map(([, y]) => Number(y));
   equal(heights.length, 2);
   const [low, high] = heights as [number, number];

@@ -26,14 +26,14 @@ const STYLE = `
 export function growthPlot(title: string, panels: readonly Panel[]): string {
   const width = COLUMNS * CELL.width;
   const height = Math.ceil(panels.length / COLUMNS) * CELL.height + LEGEND_HEIGHT;
-  const cells = panels.map((panel, place) => {
-    const left = (place % COLUMNS) * CELL.width;
-    const top = Math.floor(place / COLUMNS) * CELL.height;
-    return `<g transform="translate(${left} ${top})">${drawn(panel)}</g>`;
+  const cells = panels.map((panel, index) => {
+    const left = (index % COLUMNS) * CELL.width;
+    const top = Math.floor(index / COLUMNS) * CELL.height;
+    return `<g transform="translate(${left} ${top})">${drawPanel(panel)}</g>`;
   });
-  const legend = panels[0]?.lines.map(({ name }, place) => {
-    const at = `x="${PLOT.left + place * 120}" y="${height - 10}"`;
-    return `<text ${at} style="fill:${COLOURS[place]}">${name}</text>`;
+  const legend = panels[0]?.lines.map(({ name }, index) => {
+    const at = `x="${PLOT.left + index * 120}" y="${height - 10}"`;
+    return `<text ${at} style="fill:${COLOURS[index]}">${name}</text>`;
   });
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}">`,
@@ -46,38 +46,39 @@ export function growthPlot(title: string, panels: readonly Panel[]): string {
   ].join('\n');
 }
 
-function drawn({ title, lines }: Panel): string {
+function drawPanel({ title, lines }: Panel): string {
   const known = lines.map(({ points }) => points.filter(({ y }) => !Number.isNaN(y)));
   const powers = known.flat().map(({ x }) => Math.log10(x));
   const [first, last] = [Math.floor(Math.min(...powers)), Math.ceil(Math.max(...powers))];
-  const most = niceAbove(Math.max(...known.flat().map(({ y }) => y)));
-  const across = (power: number) => share(PLOT.left, PLOT.right, (power - first) / (last - first));
-  const up = (y: number) => share(PLOT.bottom, PLOT.top, y / most);
-  const grid = [0, most / 2, most].map((y) => {
-    const line = `<path class="grid" d="M${PLOT.left} ${up(y)}H${PLOT.right}"/>`;
-    return `${line}<text x="${PLOT.left - 6}" y="${up(y) + 4}" text-anchor="end">${y}</text>`;
+  const yMax = roundUpToNice(Math.max(...known.flat().map(({ y }) => y)));
+  const toX = (power: number) =>
+    interpolate(PLOT.left, PLOT.right, (power - first) / (last - first));
+  const toY = (y: number) => interpolate(PLOT.bottom, PLOT.top, y / yMax);
+  const grid = [0, yMax / 2, yMax].map((y) => {
+    const line = `<path class="grid" d="M${PLOT.left} ${toY(y)}H${PLOT.right}"/>`;
+    return `${line}<text x="${PLOT.left - 6}" y="${toY(y) + 4}" text-anchor="end">${y}</text>`;
   });
-  const decades = Array.from({ length: last - first + 1 }, (_, place) => first + place);
+  const decades = Array.from({ length: last - first + 1 }, (_, index) => first + index);
   const ticks = decades.map((power) => {
     const text = `10<tspan dy="-4" font-size="9">${power}</tspan>`;
-    return `<text x="${across(power)}" y="${PLOT.bottom + 18}" text-anchor="middle">${text}</text>`;
+    return `<text x="${toX(power)}" y="${PLOT.bottom + 18}" text-anchor="middle">${text}</text>`;
   });
-  const curves = known.map((points, place) => {
-    const places = points.map(({ x, y }) => [across(Math.log10(x)), up(y)] as const);
-    const dots = places.map(([x, y]) => `<circle cx="${x}" cy="${y}" r="3"/>`).join('');
-    const path = `<path class="line" stroke="${COLOURS[place]}" d="M${places.join('L')}"/>`;
-    return `${path}<g fill="${COLOURS[place]}">${dots}</g>`;
+  const curves = known.map((points, index) => {
+    const coordinates = points.map(({ x, y }) => [toX(Math.log10(x)), toY(y)] as const);
+    const dots = coordinates.map(([x, y]) => `<circle cx="${x}" cy="${y}" r="3"/>`).join('');
+    const path = `<path class="line" stroke="${COLOURS[index]}" d="M${coordinates.join('L')}"/>`;
+    return `${path}<g fill="${COLOURS[index]}">${dots}</g>`;
   });
   const heading = `<text x="${PLOT.left}" y="24" font-weight="600">${title}</text>`;
   return [heading, ...grid, ...ticks, ...curves].join('');
 }
 
-function share(from: number, to: number, part: number): number {
-  return Math.round(10 * (from + (to - from) * part)) / 10;
+function interpolate(from: number, to: number, fraction: number): number {
+  return Math.round(10 * (from + (to - from) * fraction)) / 10;
 }
 
 /** The smallest of 1, 2, 4, 5, 8 and 10 times a power of ten that is at least `value`. */
-function niceAbove(value: number): number {
+function roundUpToNice(value: number): number {
   if (value <= 0) return 1;
   const power = 10 ** Math.floor(Math.log10(value));
   return ([1, 2, 4, 5, 8].find((step) => step * power >= value) ?? 10) * power;

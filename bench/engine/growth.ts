@@ -1,8 +1,8 @@
-// How the cost of an operation grows with the number of keys, as a table and a picture.
+// How the cost of an operation grows with the number of keys, as a table and a chart.
 //
 //   npm run bench -- growth                     from 100,000 to 10,000,000 keys
 //   npm run bench -- growth --to 1000000 --only kvorum,classic-level
-//   npm run bench -- growth --write             into docs/benchmarks.md and docs/growth.svg
+//   npm run bench -- growth --write             updates docs/benchmarks.md and docs/growth.svg
 //
 // Memtables always have their usual size, so the smallest number of keys fits into memory alone.
 // "Cached" means that the cache can hold all data, "uncached" that it can hold a quarter.
@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { FiguresPage } from '../figures-page.ts';
-import { checkSpace, enginesFrom } from './engine.ts';
+import { checkSpace, selectEngines } from './engine.ts';
 import { Figures } from './figures.ts';
 import { growthPlot, type Panel } from './growth-plot.ts';
 import type { Measured } from './meter.ts';
@@ -22,10 +22,10 @@ import { ENTRY_BYTES } from './workload.ts';
 type Print = (line: string) => void;
 
 const HELP = `npm run bench -- growth
-  --to 10000000      the most keys
-  --only kvorum      or more engines, with commas between
-  --under DIR        where the data is written while it runs; the temporary directory
-  --write            into docs/benchmarks.md and docs/growth.svg`;
+  --to 10000000      the maximum number of keys
+  --only kvorum      a comma-separated list of engines
+  --under DIR        the directory for the data; by default the temporary directory
+  --write            writes the results into docs/benchmarks.md and docs/growth.svg`;
 
 const SIZES = [100_000, 300_000, 1_000_000, 3_000_000, 10_000_000] as const;
 const SECONDS_MAX = 60;
@@ -35,18 +35,18 @@ interface Cost {
   readonly title: string;
   readonly digits: number;
   readonly phase: string;
-  readonly of: (measured: Measured) => number;
+  readonly select: (measured: Measured) => number;
 }
 
 const perOperationUs = ({ perSecond }: Measured): number => 1e6 / perSecond;
 
 const COSTS: readonly Cost[] = [
-  { title: 'fill, µs', digits: 2, phase: 'fillrandom', of: perOperationUs },
-  { title: 'cached get, µs', digits: 2, phase: 'readrandom cached', of: perOperationUs },
-  { title: 'uncached get, µs', digits: 2, phase: 'readrandom 4× cache', of: perOperationUs },
-  { title: 'memory, B/key', digits: 1, phase: 'filled', of: bytesBeyondPayload },
-  { title: 'write ampl.', digits: 2, phase: 'filled', of: extra('writeAmplification') },
-  { title: 'space ampl.', digits: 2, phase: 'filled', of: extra('spaceAmplification') },
+  { title: 'fill, µs', digits: 2, phase: 'fillrandom', select: perOperationUs },
+  { title: 'cached get, µs', digits: 2, phase: 'readrandom cached', select: perOperationUs },
+  { title: 'uncached get, µs', digits: 2, phase: 'readrandom 4× cache', select: perOperationUs },
+  { title: 'memory, B/key', digits: 1, phase: 'filled', select: bytesBeyondPayload },
+  { title: 'write ampl.', digits: 2, phase: 'filled', select: extra('writeAmplification') },
+  { title: 'space ampl.', digits: 2, phase: 'filled', select: extra('spaceAmplification') },
 ];
 
 /** One line of the table. */
@@ -75,21 +75,21 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   checkSpace(values.under, to);
   const rows: Row[] = [];
   for (const keys of sizes) {
-    for (const engine of await enginesFrom(print, values.only)) {
+    for (const engine of await selectEngines(print, values.only)) {
       rows.push(await measure(engine, keys, values.under));
     }
   }
   const lines = [
     line('', ['keys', ...COSTS.map(({ title }) => title)]),
     ...rows.map(({ engine, keys, costs }) => {
-      const cells = costs.map((cost, place) => cellOf(cost, COSTS[place] as Cost));
+      const cells = costs.map((cost, index) => formatCost(cost, COSTS[index] as Cost));
       return line(engine, [keys.toLocaleString('en'), ...cells]);
     }),
   ];
   for (const each of lines) print(each);
   if (!values.write) return;
   const title = 'How cost grows with the number of keys';
-  writeFileSync(PLOT, growthPlot(title, panelsOf(rows)));
+  writeFileSync(PLOT, growthPlot(title, createPanels(rows)));
   const command = `bench -- growth --to ${to} --only ${values.only}`;
   const preface = '![Cost of an operation over the number of keys](growth.svg)';
   page.write({ name: 'growth', title, command, lines, preface });
@@ -100,25 +100,25 @@ async function measure(engine: string, keys: number, under: string): Promise<Row
   const title = `growth, ${keys.toLocaleString('en')} keys, ${engine}`;
   const phases = ['fill', 'reads', 'small-cache'] as const;
   await figures.measure(engine, { keys, seed: 1, phases, title, secondsMax: SECONDS_MAX, under });
-  const costs = COSTS.map(({ phase, of }) => figures.median(engine, phase, of));
+  const costs = COSTS.map(({ phase, select }) => figures.median(engine, phase, select));
   return { engine, keys, costs };
 }
 
-function panelsOf(rows: readonly Row[]): Panel[] {
+function createPanels(rows: readonly Row[]): Panel[] {
   const engines = [...new Set(rows.map(({ engine }) => engine))];
-  return COSTS.map(({ title }, place) => {
+  return COSTS.map(({ title }, index) => {
     const lines = engines.map((name) => {
-      const own = rows.filter(({ engine }) => engine === name);
+      const engineRows = rows.filter(({ engine }) => engine === name);
       return {
         name,
-        points: own.map(({ keys, costs }) => ({ x: keys, y: costs[place] as number })),
+        points: engineRows.map(({ keys, costs }) => ({ x: keys, y: costs[index] as number })),
       };
     });
     return { title, lines };
   });
 }
 
-function cellOf(cost: number, { digits }: Cost): string {
+function formatCost(cost: number, { digits }: Cost): string {
   return Number.isNaN(cost) ? '–' : cost.toFixed(digits);
 }
 

@@ -1,37 +1,37 @@
-// Runs many operations like a busy program: a limited number of promises in flight, and a turn of
-// the event loop now and then, so that stalls show.
+// Runs many operations as a busy program would: it limits the promises in flight, and regularly
+// yields to the event loop, so that stalls can be measured.
 
-const TURN_EVERY = 256;
+const YIELD_EVERY = 256;
 
-export interface Flight {
+export interface InFlightOptions {
   readonly count: number;
   /** Maximum number of promises in flight. */
-  readonly most: number;
-  /** Time of performance.now() at which no more operations begin. */
+  readonly inFlightMax: number;
+  /** No operation starts after this value of performance.now(). */
   readonly untilMs?: number;
-  /** Called now and then with the number of operations begun. */
-  readonly onTurn?: (done: number) => void;
+  /** Called regularly with the number of operations that have started. */
+  readonly onProgress?: (done: number) => void;
 }
 
-/** Calls `act` with 0, 1, 2 … and returns the number of calls when all are complete. */
+/** Calls `operation` with 0, 1, 2 … and returns the number of calls when all are complete. */
 export async function inFlight(
-  { count, most, untilMs = Number.POSITIVE_INFINITY, onTurn }: Flight,
-  act: (n: number) => Promise<unknown> | undefined,
+  { count, inFlightMax, untilMs = Number.POSITIVE_INFINITY, onProgress }: InFlightOptions,
+  operation: (n: number) => Promise<unknown> | undefined,
 ): Promise<number> {
-  let underWay: Promise<unknown>[] = [];
+  let pending: Promise<unknown>[] = [];
   let n = 0;
   for (; n < count; n++) {
-    if (n % TURN_EVERY === 0) {
-      onTurn?.(n);
+    if (n % YIELD_EVERY === 0) {
+      onProgress?.(n);
       await new Promise<void>((resolve) => setImmediate(resolve));
       if (performance.now() > untilMs) break;
     }
-    const promise = act(n);
-    if (promise !== undefined) underWay.push(promise);
-    if (underWay.length < most) continue;
-    await Promise.all(underWay);
-    underWay = [];
+    const promise = operation(n);
+    if (promise !== undefined) pending.push(promise);
+    if (pending.length < inFlightMax) continue;
+    await Promise.all(pending);
+    pending = [];
   }
-  await Promise.all(underWay);
+  await Promise.all(pending);
   return n;
 }

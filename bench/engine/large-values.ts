@@ -1,15 +1,15 @@
-// Values of 64 KiB: written in random order, overwritten twice over at random, and read at random.
-// Here the copies of compaction and the garbage of overwritten values cost most. Where the engine
-// supports it, every write is on the disk before its promise resolves, because a second's worth of
-// such values is too much for memory.
+// Values of 64 KiB: written in random order, overwritten twice at random, and read at random.
+// Compaction and the garbage of overwritten values cost most at this size. Where the engine
+// supports it, every write is synced before its promise resolves, because one second of such
+// writes would not fit in memory.
 //
 //   write amplification   bytes written to the disk from the first overwrite until all compactions
 //                         are done, log included, per byte put
 //   space amplification   bytes on the disk after all compactions, per byte of one value per key
 
 import type { Store } from '../rivals/rival.ts';
-import { type Flight, inFlight } from './in-flight.ts';
-import { bytesUnder, report, untilQuiet } from './meter.ts';
+import { type InFlightOptions, inFlight } from './in-flight.ts';
+import { allocatedBytes, report, untilQuiet } from './meter.ts';
 import type { Trial } from './trial.ts';
 import { MEMTABLE_BYTES } from './unsynced-phases.ts';
 import { LARGE_VALUE_BYTES, Workload } from './workload.ts';
@@ -30,22 +30,22 @@ export async function measureLargeValues(trial: Trial): Promise<void> {
   await writes('large, fill', LARGE_KEYS, (n) => workload.key(order[n] as number));
   const count = OVERWRITES * LARGE_KEYS;
   const during = await writes('large, overwrite', count, () => workload.randomKey());
-  const after = await meter.measure('large, compaction at last', async () => {
+  const after = await meter.measure('large, final compaction', async () => {
     await untilQuiet();
     return 0;
   });
   const writtenBytes = (during.writtenBytes ?? 0) + (after.writtenBytes ?? 0);
   const extra = {
     writeAmplification: writtenBytes / (count * LARGE_VALUE_BYTES),
-    spaceAmplification: (await bytesUnder(directory)) / (LARGE_KEYS * LARGE_VALUE_BYTES),
+    spaceAmplification: (await allocatedBytes(directory)) / (LARGE_KEYS * LARGE_VALUE_BYTES),
   };
   report({ phase: 'large values', perSecond: 0, extra });
   await meter.measure('large, readrandom', () => reads(store));
   await store.close();
 
-  function writes(phase: string, howMany: number, keyOf: (n: number) => Buffer) {
+  function writes(phase: string, operations: number, keyOf: (n: number) => Buffer) {
     return meter.measure(phase, async () => {
-      const done = await inFlight(flight(howMany), (n) =>
+      const done = await inFlight(flight(operations), (n) =>
         store.put(keyOf(n), workload.largeValue()),
       );
       await store.flush();
@@ -55,19 +55,20 @@ export async function measureLargeValues(trial: Trial): Promise<void> {
 
   function reads({ get }: Store): Promise<number> {
     return inFlight(flight(LARGE_KEYS), () => {
-      const got = get(workload.randomKey());
-      return got instanceof Promise ? got.then(see) : see(got);
+      const result = get(workload.randomKey());
+      return result instanceof Promise ? result.then(verify) : verify(result);
     });
   }
 
-  function see(value: Uint8Array | null | undefined): undefined {
-    if (value?.length !== LARGE_VALUE_BYTES) throw new Error(`${rival.name} misses a large value`);
+  function verify(value: Uint8Array | null | undefined): undefined {
+    if (value?.length !== LARGE_VALUE_BYTES)
+      throw new Error(`${rival.name} has lost a large value`);
   }
 
-  function flight(howMany: number): Flight {
-    const onTurn = (done: number) => {
+  function flight(operations: number): InFlightOptions {
+    const onProgress = (done: number) => {
       meter.done = done;
     };
-    return { count: howMany, most: LARGE_IN_FLIGHT, onTurn };
+    return { count: operations, inFlightMax: LARGE_IN_FLIGHT, onProgress };
   }
 }

@@ -24,7 +24,7 @@ const POLL_MS = 100;
 
 export class Meter {
   readonly #stalls = new StallMeter();
-  readonly #endProgress: (lastWord: string) => void;
+  readonly #endProgress: (status: string) => void;
   #phase = 'start';
   /** Operations of the phase so far. */
   done = 0;
@@ -40,16 +40,16 @@ export class Meter {
   async measure(
     phase: string,
     body: () => Promise<number>,
-    more: () => Partial<Measured> = () => ({}),
+    extraFields: () => Partial<Measured> = () => ({}),
   ): Promise<Measured> {
     this.begin(phase);
     const writtenBefore = await bytesWritten();
-    const fromMs = performance.now();
+    const startMs = performance.now();
     const operations = await body();
-    const perSecond = (operations * 1000) / (performance.now() - fromMs);
+    const perSecond = (operations * 1000) / (performance.now() - startMs);
     const { stall } = this;
     const writtenBytes = (await bytesWritten()) - writtenBefore;
-    const measured = { phase, perSecond, stall, writtenBytes, ...more() };
+    const measured = { phase, perSecond, stall, writtenBytes, ...extraFields() };
     report(measured);
     return measured;
   }
@@ -77,15 +77,15 @@ export function report(measured: Measured): void {
   process.stdout.write(`${JSON.stringify(measured)}\n`);
 }
 
-/** Resolves when the engine has written nothing for a while, so that its compactions are done. */
+/** Resolves when the engine has written nothing for a while, which means compaction is done. */
 export async function untilQuiet(): Promise<void> {
-  const fromMs = performance.now();
+  const startMs = performance.now();
   let written = await bytesWritten();
-  let quietSinceMs = fromMs;
+  let quietSinceMs = startMs;
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     const nowMs = performance.now();
-    if (nowMs - quietSinceMs >= QUIET_MS || nowMs - fromMs >= QUIET_MS_MAX) return;
+    if (nowMs - quietSinceMs >= QUIET_MS || nowMs - startMs >= QUIET_MS_MAX) return;
     const writtenNow = await bytesWritten();
     if (writtenNow === written) continue;
     written = writtenNow;
@@ -105,8 +105,8 @@ export async function bytesWritten(): Promise<number> {
   return Number(/^write_bytes: (\d+)/m.exec(text)?.[1] ?? 0);
 }
 
-/** Space that the files really take, because those of LMDB and preallocated ones have holes. */
-export async function bytesUnder(directory: string): Promise<number> {
+/** Returns the allocated size of the files, because LMDB's and preallocated files are sparse. */
+export async function allocatedBytes(directory: string): Promise<number> {
   const names = await readdir(directory, { recursive: true });
   const sizes = names.map(async (name) => {
     // A compaction may have removed the file since.

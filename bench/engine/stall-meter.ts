@@ -1,11 +1,11 @@
 // Measures stalls of the event loop: the longest time between two ticks of a timer that should fire
-// every millisecond. The processor time of the thread during the stall, according to the kernel,
-// separates work of the engine from time in which the thread got no processor.
+// every millisecond. The CPU time of the thread during the stall, according to the kernel,
+// separates work of the engine from time in which the thread was not scheduled.
 
 export interface Stall {
   readonly ms: number;
-  /** Maximum processor time of this thread within one stall, garbage collection included. */
-  readonly ownMs: number;
+  /** Maximum CPU time of this thread within one stall, garbage collection included. */
+  readonly threadCpuMs: number;
 }
 
 const TICK_MS = 1;
@@ -13,38 +13,38 @@ const TICK_MS = 1;
 export class StallMeter {
   readonly #timer: NodeJS.Timeout;
   #lastMs = performance.now();
-  #lastOwnMs = ownMs();
+  #lastCpuMs = threadCpuMs();
   #longestMs = 0;
-  #longestOwnMs = 0;
+  #longestCpuMs = 0;
 
   constructor() {
     this.#timer = setInterval(() => this.#tick(), TICK_MS);
     this.#timer.unref();
   }
 
-  /** The longest stall since reset(), including one that has not ended yet. */
+  /** The longest stall since reset(), including a stall that has not ended yet. */
   get longest(): Stall {
     this.#tick();
-    return { ms: this.#longestMs, ownMs: this.#longestOwnMs };
+    return { ms: this.#longestMs, threadCpuMs: this.#longestCpuMs };
   }
 
   reset(): void {
     this.#tick();
     this.#longestMs = 0;
-    this.#longestOwnMs = 0;
+    this.#longestCpuMs = 0;
   }
 
   #tick(): void {
     const nowMs = performance.now();
-    const nowOwnMs = ownMs();
+    const nowCpuMs = threadCpuMs();
     this.#longestMs = Math.max(this.#longestMs, nowMs - this.#lastMs - TICK_MS);
-    this.#longestOwnMs = Math.max(this.#longestOwnMs, nowOwnMs - this.#lastOwnMs);
+    this.#longestCpuMs = Math.max(this.#longestCpuMs, nowCpuMs - this.#lastCpuMs);
     this.#lastMs = nowMs;
-    this.#lastOwnMs = nowOwnMs;
+    this.#lastCpuMs = nowCpuMs;
   }
 }
 
-function ownMs(): number {
+function threadCpuMs(): number {
   const { user, system } = process.threadCpuUsage();
   return (user + system) / 1000;
 }

@@ -23,6 +23,6 @@ export interface TrialOptions {
   readonly title: string;
   /** Time limit of phases that can end early; a fill is always complete. */
   readonly secondsMax: number;
-  /** Parent of its directory; by default the system's temporary directory. */
+  /** The parent of the trial's directory; by default the system's temporary directory. */
   readonly under?: string;
 }

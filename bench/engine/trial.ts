@@ -8,16 +8,16 @@ import { rmSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { rivalNamed } from '../rivals/installed-rivals.ts';
+import { loadRival } from '../rivals/installed-rivals.ts';
 import type { Rival } from '../rivals/rival.ts';
 import { measureAmplification } from './amplification.ts';
+import { measureMachine } from './calibration.ts';
 import { measureLargeValues } from './large-values.ts';
 import { Meter } from './meter.ts';
 import { measureSyncedWrites } from './synced-writes.ts';
 import type { Phase, TrialOptions } from './trial-options.ts';
 import { measureUnsynced } from './unsynced-phases.ts';
 import { Workload } from './workload.ts';
-import { measureMachine } from './yardstick.ts';
 
 /** Data that the phases of a trial share. */
 export interface Trial {
@@ -30,24 +30,24 @@ export interface Trial {
 
 async function run(trial: Trial): Promise<void> {
   const { rival, options, meter, directory } = trial;
-  const isAsked = (phase: Phase) => options.phases.includes(phase);
+  const isRequested = (phase: Phase) => options.phases.includes(phase);
   await measureMachine(meter);
   const parts: [boolean, (trial: Trial) => Promise<void>][] = [
-    [options.phases.some((phase) => !isOfItsOwn(phase)), measureUnsynced],
-    [isAsked('synced') && rival.canSync, measureSyncedWrites],
-    [isAsked('amplification'), measureAmplification],
-    [isAsked('large'), measureLargeValues],
+    [options.phases.some((phase) => !hasOwnStore(phase)), measureUnsynced],
+    [isRequested('synced') && rival.canSync, measureSyncedWrites],
+    [isRequested('amplification'), measureAmplification],
+    [isRequested('large'), measureLargeValues],
   ];
   for (const [isWanted, measure] of parts) {
     if (!isWanted) continue;
     // Each part has its own directory, and only one exists at a time, to save space.
-    const own = await mkdtemp(join(directory, 'part-'));
-    await measure({ ...trial, directory: own });
-    await rm(own, { recursive: true });
+    const partDirectory = await mkdtemp(join(directory, 'part-'));
+    await measure({ ...trial, directory: partDirectory });
+    await rm(partDirectory, { recursive: true });
   }
 }
 
-function isOfItsOwn(phase: Phase): boolean {
+function hasOwnStore(phase: Phase): boolean {
   return phase === 'synced' || phase === 'amplification' || phase === 'large';
 }
 
@@ -64,7 +64,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
 const meter = new Meter(options.title);
 try {
   const workload = new Workload(options.keys, options.seed);
-  await run({ rival: rivalNamed(name), options, workload, meter, directory });
+  await run({ rival: loadRival(name), options, workload, meter, directory });
 } finally {
   meter.end();
   remove();

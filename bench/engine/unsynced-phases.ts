@@ -1,10 +1,10 @@
 // Writes and reads that do not wait for the disk, in the order of db_bench: fill in random order,
 // overwrite, scan, read, read while writing. All engines have the same memory budgets, where they
-// have such settings. The page cache comes on top for all.
+// have such settings. All of them also use the page cache.
 
 import type { Store } from '../rivals/rival.ts';
-import { type Flight, inFlight } from './in-flight.ts';
-import { bytesUnder, type Meter, report, residentBytes, untilQuiet } from './meter.ts';
+import { type InFlightOptions, inFlight } from './in-flight.ts';
+import { allocatedBytes, type Meter, report, residentBytes, untilQuiet } from './meter.ts';
 import type { Trial } from './trial.ts';
 import type { Phase } from './trial-options.ts';
 import { ENTRY_BYTES } from './workload.ts';
@@ -34,24 +34,24 @@ class UnsyncedPhases {
 
   async run(): Promise<void> {
     const { keys, phases } = this.#trial.options;
-    const isAsked = (...any: Phase[]) => any.some((phase) => phases.includes(phase));
-    const ample = { cacheBytes: keys * ENTRY_BYTES * 4, memtableBytes: MEMTABLE_BYTES };
-    let store = await this.#fill(ample);
-    if (isAsked('overwrite')) await this.#overwrite(store);
-    if (isAsked('batches')) await this.#overwriteInBatches(store);
-    // The next phase must not pay for compactions of this one.
+    const isRequested = (...any: Phase[]) => any.some((phase) => phases.includes(phase));
+    const largeBudget = { cacheBytes: keys * ENTRY_BYTES * 4, memtableBytes: MEMTABLE_BYTES };
+    let store = await this.#fill(largeBudget);
+    if (isRequested('overwrite')) await this.#overwrite(store);
+    if (isRequested('batches')) await this.#overwriteInBatches(store);
+    // The next phase must not pay for the compactions of this phase.
     await untilQuiet();
     await store.close();
-    if (isAsked('scan', 'reads', 'mixed')) {
-      store = await this.#open(ample);
+    if (isRequested('scan', 'reads', 'mixed')) {
+      store = await this.#open(largeBudget);
       await untilQuiet();
-      if (isAsked('scan')) await this.#scan('scan cold', store);
-      if (isAsked('scan')) await this.#scan('scan', store);
-      if (isAsked('reads')) await this.#readCached(store);
-      if (isAsked('mixed')) await this.#readWhileWriting(store);
+      if (isRequested('scan')) await this.#scan('scan cold', store);
+      if (isRequested('scan')) await this.#scan('scan', store);
+      if (isRequested('reads')) await this.#readCached(store);
+      if (isRequested('mixed')) await this.#readWhileWriting(store);
       await store.close();
     }
-    if (isAsked('small-cache')) await this.#readWithSmallCache();
+    if (isRequested('small-cache')) await this.#readWithSmallCache();
   }
 
   #open(budget: { readonly cacheBytes: number; readonly memtableBytes: number }): Promise<Store> {
@@ -75,7 +75,7 @@ class UnsyncedPhases {
     const written = writtenBytes + (settled.writtenBytes ?? 0);
     const extra = {
       writeAmplification: written / (keys * ENTRY_BYTES),
-      spaceAmplification: (await bytesUnder(directory)) / (keys * ENTRY_BYTES),
+      spaceAmplification: (await allocatedBytes(directory)) / (keys * ENTRY_BYTES),
       residentBytes: residentBytes() - before,
       ...store.memory?.(),
     };
@@ -138,19 +138,19 @@ class UnsyncedPhases {
   async #reads(phase: string, store: Store): Promise<void> {
     const { workload, options, rival } = this.#trial;
     let missing = 0;
-    const see = (value: Uint8Array | null | undefined) => {
+    const countMissing = (value: Uint8Array | null | undefined) => {
       if (value === undefined || value === null) missing += 1;
     };
     const count = Math.min(READS_MAX, options.keys);
     await this.#meter.measure(phase, () =>
       inFlight(this.#flight(count, READS_IN_FLIGHT, true), () => {
-        const got = store.get(workload.randomKey());
-        if (got instanceof Promise) return got.then(see);
-        see(got);
+        const result = store.get(workload.randomKey());
+        if (result instanceof Promise) return result.then(countMissing);
+        countMissing(result);
         return undefined;
       }),
     );
-    if (missing > 0) throw new Error(`${rival.name} misses ${missing} of ${count} keys`);
+    if (missing > 0) throw new Error(`${rival.name} has lost ${missing} of ${count} keys`);
   }
 
   /** One write for every nine reads, from the same thread. The latency is that of reads only. */
@@ -158,20 +158,20 @@ class UnsyncedPhases {
     const { workload, options } = this.#trial;
     const count = Math.min(READS_MAX, options.keys);
     const latencies = new Float64Array(count);
-    const act = (n: number) => {
+    const operation = (n: number) => {
       if (n % (READS_PER_WRITE + 1) === 0) return store.put(workload.randomKey(), workload.value());
-      const fromMs = performance.now();
-      const noteEnd = () => {
-        latencies[n] = performance.now() - fromMs;
+      const startMs = performance.now();
+      const recordLatency = () => {
+        latencies[n] = performance.now() - startMs;
       };
-      const got = store.get(workload.randomKey());
-      if (got instanceof Promise) return got.then(noteEnd);
-      noteEnd();
+      const result = store.get(workload.randomKey());
+      if (result instanceof Promise) return result.then(recordLatency);
+      recordLatency();
       return undefined;
     };
     await this.#meter.measure(
       'readwhilewriting',
-      () => inFlight(this.#flight(count, READS_IN_FLIGHT, true), act),
+      () => inFlight(this.#flight(count, READS_IN_FLIGHT, true), operation),
       () => ({ p999Us: quantile(latencies, 0.999) * 1000 }),
     );
   }
@@ -188,17 +188,17 @@ class UnsyncedPhases {
     }
   }
 
-  #flight(count: number, most: number, isBounded: boolean): Flight {
+  #flight(count: number, inFlightMax: number, isBounded: boolean): InFlightOptions {
     const { secondsMax } = this.#trial.options;
     const untilMs = isBounded ? performance.now() + secondsMax * 1000 : undefined;
-    const onTurn = (done: number) => {
+    const onProgress = (done: number) => {
       this.#meter.done = done;
     };
-    return { count, most, untilMs, onTurn };
+    return { count, inFlightMax, untilMs, onProgress };
   }
 }
 
-/** Quantile of the values other than 0, which stand for operations that did not run. */
+/** Returns a quantile of the nonzero values. A zero stands for an operation that did not run. */
 function quantile(values: Float64Array, share: number): number {
   const sorted = values.filter((value) => value > 0).sort();
   return sorted[Math.floor((sorted.length - 1) * share)] as number;

@@ -1,4 +1,4 @@
-// Keys and values of the engine bench, the same for every engine: 16-byte decimal keys, and
+// Keys and values of the engine benchmark, the same for every engine: 16-byte decimal keys, and
 // 100-byte values that are half repetition, as in db_bench.
 
 import type { KeyValue } from '../rivals/rival.ts';
@@ -38,7 +38,7 @@ export class Workload {
     return x >>> 0;
   }
 
-  /** In its own memory, because an engine may read it until its promise resolves. */
+  /** Returns a new buffer, because an engine may read it until its promise resolves. */
   key(number: number): Buffer {
     const key = Buffer.allocUnsafe(KEY_BYTES);
     let rest = number;

@@ -1,21 +1,21 @@
-// The processor time of other processes, according to the kernel.
+// Reads the CPU time of other processes from /proc.
 
 import { readdirSync, readFileSync } from 'node:fs';
 
-/** Linux counts in /proc in hundredths of a second. */
+/** Linux reports CPU time in hundredths of a second. */
 const TICK_MS = 10;
-/** The thread that collects what the profiler of V8 sees. */
+/** The name of the thread that collects the samples of V8's profiler. */
 const PROFILER = 'v8:ProfEvntProc';
 
 /**
- * Milliseconds of all threads, also of those that have ended, and of ended child processes:
- * redis-server rewrites its file in one. NaN where there is no /proc.
+ * Returns the CPU time of all threads, including terminated threads and child processes (Valkey
+ * rewrites its append-only file in a child process). Returns NaN without /proc.
  */
 export function processorMs(pids: readonly number[]): number {
-  return pids.map((pid) => usedBy(`/proc/${pid}`).ms).reduce((sum, ms) => sum + ms, 0);
+  return pids.map((pid) => readCpuTime(`/proc/${pid}`).ms).reduce((sum, ms) => sum + ms, 0);
 }
 
-/** Milliseconds of the main threads, and of all others but the profiler's. */
+/** Returns the CPU time of the main threads, and of all other threads except the profiler's. */
 export function threadMs(pids: readonly number[]): {
   readonly main: number;
   readonly others: number;
@@ -23,7 +23,7 @@ export function threadMs(pids: readonly number[]): {
   const sums = { main: 0, others: 0 };
   for (const pid of pids) {
     for (const thread of readdirSync(`/proc/${pid}/task`)) {
-      const { name, ms } = usedBy(`/proc/${pid}/task/${thread}`);
+      const { name, ms } = readCpuTime(`/proc/${pid}/task/${thread}`);
       if (name === PROFILER || Number.isNaN(ms)) continue;
       sums[thread === String(pid) ? 'main' : 'others'] += ms;
     }
@@ -31,7 +31,7 @@ export function threadMs(pids: readonly number[]): {
   return sums;
 }
 
-function usedBy(directory: string): { readonly name: string; readonly ms: number } {
+function readCpuTime(directory: string): { readonly name: string; readonly ms: number } {
   try {
     const text = readFileSync(`${directory}/stat`, 'latin1');
     // The second field is the name in brackets, which may contain spaces.

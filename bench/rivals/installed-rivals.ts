@@ -1,5 +1,5 @@
-// Installs the packages of rivals when the bench runs, into bench/rivals/, because they are no
-// dependency of this project. The bench continues without those that cannot be installed.
+// Installs the packages of rivals on demand into bench/rivals/, because they are not dependencies
+// of this project. The benchmark skips an engine that cannot be installed.
 
 import { spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
@@ -23,29 +23,29 @@ const LOADERS: Readonly<Record<string, () => Rival>> = {
 };
 
 /** Throws if its package is missing or does not run on this machine. */
-export function rivalNamed(name: string): Rival {
+export function loadRival(name: string): Rival {
   const load = LOADERS[name];
-  if (load === undefined) throw new Error(`no rival is called ${name}`);
+  if (load === undefined) throw new Error(`unknown engine ${name}`);
   return load();
 }
 
 /**
- * Names of the engines that run on this machine, Kvorum first. Installs missing packages, and
- * prints that.
+ * Installs missing packages, and returns the names of the engines that run on this machine,
+ * Kvorum first.
  */
 export async function installedRivals(print: (line: string) => void): Promise<string[]> {
   const names = Object.keys(LOADERS);
-  if (names.some((name) => problemWith(name) !== undefined)) await install(print);
+  if (names.some((name) => loadError(name) !== undefined)) await install(print);
   return names.filter((name) => {
-    const problem = problemWith(name);
-    if (problem !== undefined) print(`without ${name}: ${problem.split('\n')[0]}`);
+    const problem = loadError(name);
+    if (problem !== undefined) print(`skipping ${name}: ${problem.split('\n')[0]}`);
     return problem === undefined;
   });
 }
 
-function problemWith(name: string): string | undefined {
+function loadError(name: string): string | undefined {
   try {
-    rivalNamed(name);
+    loadRival(name);
     return undefined;
   } catch (error) {
     return messageOf(error);
@@ -56,26 +56,26 @@ async function install(print: (line: string) => void): Promise<void> {
   print('installing the rivals into bench/rivals, once (about 190 MB) …');
   const startedMs = Date.now();
   const seconds = () => `${Math.round((Date.now() - startedMs) / 1000)} s`;
-  const ticking = setInterval(() => print(`  npm install, ${seconds()}`), PROGRESS_MS);
+  const progressTimer = setInterval(() => print(`  npm install, ${seconds()}`), PROGRESS_MS);
   const flags = ['--no-package-lock', '--no-audit', '--no-fund', '--loglevel', 'error'];
   const npm = spawn('npm', ['install', '--prefix', FOLDER, ...flags], {
     cwd: FOLDER,
     stdio: ['ignore', 'pipe', 'pipe'],
   });
-  let said = '';
-  const hear = (chunk: Buffer) => {
-    said += chunk.toString();
+  let output = '';
+  const collect = (chunk: Buffer) => {
+    output += chunk.toString();
   };
-  npm.stdout.on('data', hear);
-  npm.stderr.on('data', hear);
+  npm.stdout.on('data', collect);
+  npm.stderr.on('data', collect);
   const code = await new Promise<number | null>((resolve) => {
     npm.on('error', (error) => {
-      said += messageOf(error);
+      output += messageOf(error);
       resolve(1);
     });
     npm.on('close', resolve);
   });
-  clearInterval(ticking);
+  clearInterval(progressTimer);
   if (code === 0) print(`  installed in ${seconds()}`);
-  else print(`npm could not install them; what it said:\n${said.trim().slice(-1500)}`);
+  else print(`npm install failed:\n${output.trim().slice(-1500)}`);
 }

@@ -1,5 +1,5 @@
 // The storage engine of Kvorum through its interface, on the real host. It syncs all writes in the
-// background; unsynced means that the bench does not wait for it.
+// background; unsynced means that the benchmark does not wait for it.
 
 import { hasCode } from '../../src/base/errors.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../src/base/ids.ts';
@@ -11,7 +11,7 @@ import { nodeRandom } from '../../src/host/node-random.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import type { Engine, EngineKey, Put, ScanRange, Written } from '../../src/storage/engine.ts';
 import { openEngine, STORAGE_JOBS } from '../../src/storage/open-engine.ts';
-import { type MemoryFigures, type Rival, type Store, turn } from './rival.ts';
+import { type MemoryFigures, type Rival, type Store, yieldToEventLoop } from './rival.ts';
 
 const KEYSPACE = 0 as KeyspaceNumber;
 const OWNER = {
@@ -24,13 +24,13 @@ const PAGE = { entriesMax: 1000, bytesMax: 1024 * 1024 };
  */
 const UNSYNCED_WRITES_MAX = 16_384;
 const UNSYNCED_BYTES_MAX = 4 * 1024 * 1024;
-/** Pause before a refused write is repeated, as by a client. The time counts. */
+/** Pause before a refused write is retried, as a client would. It counts as elapsed time. */
 const OVERLOADED_MS = 5;
 
 export function kvorum(): Rival {
   return {
     name: 'kvorum',
-    remark: 'it always syncs behind the writes, also where nobody waits for that',
+    remark: 'it syncs in the background even when no writer waits for it',
     writesInFlight: UNSYNCED_WRITES_MAX,
     canSync: true,
     async open(directory, { cacheBytes, memtableBytes, isSynced }) {
@@ -39,42 +39,43 @@ export function kvorum(): Rival {
       const host = { disk, jobs, clock: nodeClock(), log: silentLog, random: nodeRandom() };
       const budget = { blockCacheBytes: cacheBytes, memtableBytesMax: memtableBytes };
       const engine = await openEngine(host, OWNER, budget);
-      const store = isSynced ? syncedStore(engine) : storeOf(engine);
+      const store = isSynced ? syncedStore(engine) : unsyncedStore(engine);
       return { ...store, close: () => engine.close().then(() => jobs.close()) };
     },
   };
 }
 
-function storeOf(engine: Engine): Store {
+function unsyncedStore(engine: Engine): Store {
   let last = 0;
-  let unwaited = 0;
-  let unwaitedBytes = 0;
+  let unsyncedWrites = 0;
+  let unsyncedBytes = 0;
   const write = (puts: readonly Put[]) => {
-    const written = taken(engine, puts);
-    if (written === undefined) return later(engine, puts).then((late) => late.durable);
+    const written = tryWrite(engine, puts);
+    if (written === undefined) return retryWrite(engine, puts).then((retried) => retried.durable);
     last = written.sequence;
-    unwaited += puts.length;
-    for (const { value } of puts) unwaitedBytes += value.length;
-    if (unwaited < UNSYNCED_WRITES_MAX && unwaitedBytes < UNSYNCED_BYTES_MAX) return undefined;
-    unwaited = 0;
-    unwaitedBytes = 0;
+    unsyncedWrites += puts.length;
+    for (const { value } of puts) unsyncedBytes += value.length;
+    if (unsyncedWrites < UNSYNCED_WRITES_MAX && unsyncedBytes < UNSYNCED_BYTES_MAX)
+      return undefined;
+    unsyncedWrites = 0;
+    unsyncedBytes = 0;
     return written.durable;
   };
   return {
-    put: (key, value) => write([putOf(key, value)]),
-    putMany: (puts) => write(puts.map(({ key, value }) => putOf(key, value))),
+    put: (key, value) => write([createPut(key, value)]),
+    putMany: (puts) => write(puts.map(({ key, value }) => createPut(key, value))),
     get(key) {
-      const stored = engine.get(at(key));
-      return stored instanceof Promise ? stored.then((it) => it?.value) : stored?.value;
+      const stored = engine.get(engineKey(key));
+      return stored instanceof Promise ? stored.then((entry) => entry?.value) : stored?.value;
     },
     scan: () => scan(engine),
     flush: () => engine.whenDurable(last),
     close: () => engine.close(),
-    memory: () => memoryOf(engine),
+    memory: () => memoryFigures(engine),
   };
 }
 
-function memoryOf(engine: Engine): MemoryFigures {
+function memoryFigures(engine: Engine): MemoryFigures {
   const { memoryBytes, memtableEntries, tableMemoryBytes, entries } = engine.stats();
   const tableEntries = entries - memtableEntries;
   return {
@@ -87,18 +88,18 @@ function memoryOf(engine: Engine): MemoryFigures {
 
 function syncedStore(engine: Engine): Store {
   const write = async (puts: readonly Put[]) => {
-    const written = taken(engine, puts) ?? (await later(engine, puts));
+    const written = tryWrite(engine, puts) ?? (await retryWrite(engine, puts));
     return written.durable;
   };
   return {
-    ...storeOf(engine),
-    put: (key, value) => write([putOf(key, value)]),
-    putMany: (puts) => write(puts.map(({ key, value }) => putOf(key, value))),
+    ...unsyncedStore(engine),
+    put: (key, value) => write([createPut(key, value)]),
+    putMany: (puts) => write(puts.map(({ key, value }) => createPut(key, value))),
   };
 }
 
 /** Undefined if the engine refuses writes because flushes are behind. */
-function taken(engine: Engine, puts: readonly Put[]): Written | undefined {
+function tryWrite(engine: Engine, puts: readonly Put[]): Written | undefined {
   try {
     return engine.write(puts);
   } catch (error) {
@@ -107,19 +108,19 @@ function taken(engine: Engine, puts: readonly Put[]): Written | undefined {
   }
 }
 
-async function later(engine: Engine, puts: readonly Put[]): Promise<Written> {
+async function retryWrite(engine: Engine, puts: readonly Put[]): Promise<Written> {
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, OVERLOADED_MS));
-    const written = taken(engine, puts);
+    const written = tryWrite(engine, puts);
     if (written !== undefined) return written;
   }
 }
 
-function putOf(key: Buffer, value: Buffer): Put {
+function createPut(key: Buffer, value: Buffer): Put {
   return { kind: 'put', keyspace: KEYSPACE, slot: slotOf(key), key, value, growth: 1 };
 }
 
-function at(key: Buffer): EngineKey {
+function engineKey(key: Buffer): EngineKey {
   return { keyspace: KEYSPACE, slot: slotOf(key), key };
 }
 
@@ -127,12 +128,12 @@ async function scan(engine: Engine): Promise<number> {
   let count = 0;
   const everything = { keyspace: KEYSPACE, fromSlot: 0 as Slot, toSlot: 16_383 as Slot };
   for (let range: ScanRange | undefined = everything; range !== undefined; ) {
-    const asked = engine.scan(range, PAGE);
-    const page = asked instanceof Promise ? await asked : asked;
+    const result = engine.scan(range, PAGE);
+    const page = result instanceof Promise ? await result : result;
     count += page.entries.length;
     range = page.next;
-    // A page may be returned synchronously, so the event loop gets a turn between pages.
-    await turn();
+    // A page may be returned synchronously, so yield to the event loop between pages.
+    await yieldToEventLoop();
   }
   return count;
 }

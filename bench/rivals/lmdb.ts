@@ -1,8 +1,8 @@
-// LMDB through lmdb-js, which combines the puts of a turn of the event loop into one transaction.
-// Its cache is the page cache. Unsynced phases use noSync. Synced phases turn overlappingSync off,
-// with which a put resolves before it is on the disk.
+// LMDB through lmdb-js, which combines the puts of one event-loop tick into one transaction.
+// Its cache is the page cache. Unsynced phases use noSync. Synced phases disable overlappingSync,
+// because with it a put resolves before it is on the disk.
 
-import { type Rival, turn } from './rival.ts';
+import { type Rival, yieldToEventLoop } from './rival.ts';
 
 interface Lmdb {
   put(key: Buffer, value: Buffer): Promise<boolean>;
@@ -19,7 +19,7 @@ export interface LmdbModule {
 export function lmdb(module: LmdbModule): Rival {
   return {
     name: 'lmdb',
-    remark: 'its only cache is the file system’s',
+    remark: 'its only cache is the page cache',
     writesInFlight: 8192,
     canSync: true,
     open(directory, { isSynced }) {
@@ -38,7 +38,7 @@ export function lmdb(module: LmdbModule): Rival {
           let count = 0;
           for (const entry of db.getRange({})) {
             if (entry !== undefined) count += 1;
-            if (count % 1000 === 0) await turn();
+            if (count % 1000 === 0) await yieldToEventLoop();
           }
           return count;
         },

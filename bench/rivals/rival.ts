@@ -1,6 +1,6 @@
-// The interface of a storage engine for the bench, so that all engines do the same work. Each is
-// used as its documentation recommends: single operations through its fastest call, its best number
-// of promises in flight, and defaults for everything else.
+// The interface of a storage engine for the benchmark, so that all engines do the same work. Each
+// is used as its documentation recommends: single operations through its fastest call, its best
+// number of promises in flight, and defaults for everything else.
 
 export interface Rival {
   readonly name: string;
@@ -43,8 +43,8 @@ export interface Store {
   putMany(puts: readonly KeyValue[]): Promise<unknown> | undefined;
   get(key: Buffer): Uint8Array | null | undefined | Promise<Uint8Array | null | undefined>;
   /**
-   * Reads everything in key order, with a turn() after every thousand entries, and returns their
-   * number.
+   * Reads everything in key order, yields after every thousand entries, and returns the number of
+   * entries.
    */
   scan(): Promise<number>;
   /** Resolves when all writes are as durable as `isSynced` asks, or in the log. */
@@ -54,7 +54,7 @@ export interface Store {
   memory?(): MemoryFigures;
 }
 
-/** Gives the event loop a turn during a synchronous scan, as a server must. */
-export function turn(): Promise<void> {
+/** Yields to the event loop during a synchronous scan, as a server must. */
+export function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

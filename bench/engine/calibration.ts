@@ -1,6 +1,6 @@
-// Measures how fast the machine is at the moment: a fixed loop for the processor, in turns like
-// those of the phases. The spread of its rates is the noise of the machine. No engine can have
-// shorter stalls than its longest one.
+// Measures how fast the machine is at the moment: a fixed CPU loop that yields to the event loop
+// as the phases do. The spread of its rates is the noise of the machine, and its longest stall is
+// a lower bound for the stalls of the engines.
 
 import { inFlight } from './in-flight.ts';
 import type { Meter } from './meter.ts';
@@ -20,7 +20,7 @@ export async function measureMachine(meter: Meter): Promise<void> {
   };
   await meter.measure('machine', () => {
     const untilMs = performance.now() + MS;
-    return inFlight({ count: Number.POSITIVE_INFINITY, most: 1, untilMs }, step);
+    return inFlight({ count: Number.POSITIVE_INFINITY, inFlightMax: 1, untilMs }, step);
   });
   if (x === 0) throw new Error('xorshift never reaches zero');
 }
