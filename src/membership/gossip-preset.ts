@@ -3,7 +3,7 @@
 //
 // A node that dies without closing its connections (an unplugged cable, a frozen machine) is
 // considered down about `intervalMs + pauseMs + 6 · deviationMsMin` after its last message.
-// docs/benchmarks.md has the figures, measured by `npm run bench -- gossip`.
+// `npm run bench -- gossip` measures their traffic and detection times.
 
 export interface GossipPreset {
   /** Time between two rounds of a node. */
