@@ -3,10 +3,10 @@
 //   npm run bench -- outage                        3 and 5 nodes, N=3, one node down for a minute
 //   npm run bench -- outage --outage 600           ten minutes
 //
-// One node is killed (SIGKILL) under a steady load through two other nodes, and restarted later. The
-// cluster counts as steady again when the 99th percentile of a second is at most a third above that
-// of the healthy cluster. After the restart it measures the time until all hints are delivered and
-// all replicas are in sync. The load is an open loop, and shares the cores with the nodes.
+// One node is killed (SIGKILL) under a steady load through two other nodes, and restarted later.
+// The cluster is steady again when the p99 of a second is at most 1.3 times the healthy p99. After
+// the restart, the benchmark measures the time until all hints are delivered and all replicas are
+// in sync. The load is an open loop, and shares the cores with the nodes.
 
 import { parseArgs } from 'node:util';
 import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';

@@ -1,6 +1,6 @@
 // How long a node takes to receive its data from its peers, and the client latency meanwhile.
 //
-//   npm run bench -- rebuild                       a fourth node joins a cluster with a million keys
+//   npm run bench -- rebuild                       a fourth node joins; one million keys
 //   npm run bench -- rebuild --keys 10000000
 //
 // Then one of the nodes loses its disk. Clients read and write at a steady rate through two of the

@@ -126,7 +126,7 @@ class SlowNodeBenchmark {
       const hedges = (what: string) => metrics(`kvorum_read_hedges_total{what="${what}"}`);
       const reads = metrics('kvorum_reads_total{outcome="found"}');
       const share = ((100 * hedges('asked')) / reads).toFixed(1);
-      const counts = `${hedges('asked')} hedged requests (${share} % of its reads), ${hedges('won')} won`;
+      const counts = `${hedges('asked')} hedges (${share} % of reads), ${hedges('won')} won`;
       this.#print(`${node.name}: ${counts}, ${hedges('denied')} denied, ${hedges('probe')} probes`);
     }
   }

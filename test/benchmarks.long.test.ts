@@ -17,8 +17,8 @@ test('every application workload runs on Kvorum and Valkey', requires('valkey9')
   const { stdout } = await promisify(execFile)(process.execPath, args);
   doesNotMatch(stdout, /incorrect replies/);
   for (const workload of ['YCSB A', 'YCSB B', 'YCSB C', 'YCSB D', 'YCSB F', 'session store']) {
-    const rows = `\\| ${workload} +\\| Kvorum, 1 node +\\| +[1-9].*\\n\\| +\\| Valkey .*?\\| +[1-9]`;
-    match(stdout, new RegExp(rows));
+    const kvorumRow = `\\| ${workload} +\\| Kvorum, 1 node +\\| +[1-9].*`;
+    match(stdout, new RegExp(`${kvorumRow}\\n\\| +\\| Valkey [\\d.]+ +\\| +[1-9]`));
   }
   match(stdout, /^\| Valkey .* 100\.0 % /m);
 });

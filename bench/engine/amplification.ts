@@ -7,7 +7,7 @@
 
 import { inFlight } from './in-flight.ts';
 import { allocatedBytes, report, untilQuiet } from './meter.ts';
-import type { Trial } from './trial.ts';
+import type { Trial } from './trial-context.ts';
 import { MEMTABLE_BYTES } from './unsynced-phases.ts';
 import { ENTRY_BYTES } from './workload.ts';
 

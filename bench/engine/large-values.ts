@@ -10,7 +10,7 @@
 import type { Store } from '../rivals/rival.ts';
 import { type InFlightOptions, inFlight } from './in-flight.ts';
 import { allocatedBytes, report, untilQuiet } from './meter.ts';
-import type { Trial } from './trial.ts';
+import type { Trial } from './trial-context.ts';
 import { MEMTABLE_BYTES } from './unsynced-phases.ts';
 import { LARGE_VALUE_BYTES, Workload } from './workload.ts';
 

@@ -6,7 +6,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Store } from '../rivals/rival.ts';
 import { report } from './meter.ts';
-import type { Trial } from './trial.ts';
+import type { Trial } from './trial-context.ts';
 import { MEMTABLE_BYTES } from './unsynced-phases.ts';
 import { ENTRY_BYTES, type Workload } from './workload.ts';
 

@@ -9,24 +9,15 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { loadRival } from '../rivals/installed-rivals.ts';
-import type { Rival } from '../rivals/rival.ts';
 import { measureAmplification } from './amplification.ts';
 import { measureMachine } from './calibration.ts';
 import { measureLargeValues } from './large-values.ts';
 import { Meter } from './meter.ts';
 import { measureSyncedWrites } from './synced-writes.ts';
+import type { Trial } from './trial-context.ts';
 import type { Phase, TrialOptions } from './trial-options.ts';
 import { measureUnsynced } from './unsynced-phases.ts';
 import { Workload } from './workload.ts';
-
-/** Data that the phases of a trial share. */
-export interface Trial {
-  readonly rival: Rival;
-  readonly options: TrialOptions;
-  readonly workload: Workload;
-  readonly meter: Meter;
-  readonly directory: string;
-}
 
 async function run(trial: Trial): Promise<void> {
   const { rival, options, meter, directory } = trial;

@@ -5,7 +5,7 @@
 import type { Store } from '../rivals/rival.ts';
 import { type InFlightOptions, inFlight } from './in-flight.ts';
 import { allocatedBytes, type Meter, report, residentBytes, untilQuiet } from './meter.ts';
-import type { Trial } from './trial.ts';
+import type { Trial } from './trial-context.ts';
 import type { Phase } from './trial-options.ts';
 import { ENTRY_BYTES } from './workload.ts';
 

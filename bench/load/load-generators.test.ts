@@ -41,7 +41,7 @@ test('only correct replies count as work', async (t) => {
   match(figures.lastWrongReply, /QUEUED/);
 });
 
-test('WAIT follows each batch with a write, and the writes count only if it succeeds', async (t) => {
+test('WAIT follows each batch with a write, and writes count only if it succeeds', async (t) => {
   const waitReplies = [':1', ':0', ':2'];
   const { ports } = await serve(t, (words) => (words === 'WAIT,1,0' ? waitReplies.pop() : '+OK'));
   const endpoint = { ports, waitsForReplica: true };

@@ -97,7 +97,7 @@ test('a session must exist until it expires, and not afterwards', () => {
   throws(() => send('PEXPIRE', 11_000).verify(1), WrongReply);
 });
 
-test('a renewed session must outlive its first expiry, and a deleted session must stay gone', () => {
+test('a renewed session outlives its first expiry, and a deleted session stays gone', () => {
   const { send } = oneSession();
   send('PEXPIRE', 5_000).verify(1);
   throws(() => send('GET', 11_000).verify(null), WrongReply);
