@@ -42,6 +42,8 @@ const CLUSTER_ID = 'c0ffee'.padEnd(32, '0') as ClusterId;
 const REQUEST_MS = 1_000;
 /** So short that slots are purged while clients write to them. */
 const PURGE_REST_MS = 200;
+/** Shorter than the rest, so that values are stripped before they are purged. */
+const EXPIRY_GRACE_MS = 50;
 const ANTI_ENTROPY_MS = 700;
 /** So small that a few hundred writes cause flushes and compactions all the time. */
 export const TINY_STORAGE: EngineOptions = {
@@ -70,6 +72,8 @@ export interface ClusterOptions {
   readonly antiEntropyMs?: number;
   /** How long a slot rests before it is purged; 200 by default. */
   readonly purgeRestMs?: number;
+  /** How long an expired value keeps its bytes; 50 by default. */
+  readonly expiryGraceMs?: number;
   /** Replaces the two default keyspaces. */
   readonly keyspaces?: readonly Keyspace[];
   /** Keyspaces of single nodes, by name, whose configuration differs from that of the others. */
@@ -252,6 +256,7 @@ export class SimCluster {
       antiEntropyMs: this.#antiEntropyMs,
       storage: this.#storage,
       purgeRestMs: this.#options.purgeRestMs ?? PURGE_REST_MS,
+      expiryGraceMs: this.#options.expiryGraceMs ?? EXPIRY_GRACE_MS,
       hintLimits: this.#options.hintLimits,
       scaling: this.#options.scaling,
       relieveAfterMs: this.#options.relieveAfterMs,

@@ -4,8 +4,8 @@
 import { assert } from '../src/base/assert.ts';
 import type { Host, Log, LogFields } from '../src/host/host.ts';
 import { runJob as merge } from '../src/merge/merge-job.ts';
-import { runJob as compaction } from '../src/storage/compaction/compaction-job.ts';
-import { runJob as flush } from '../src/storage/flush-job.ts';
+import { runJob as compaction } from '../src/node/expiry/filtered-compaction.ts';
+import { runJob as flush } from '../src/node/expiry/filtered-flush.ts';
 import { runJob as scrub } from '../src/storage/scrub/scrub-job.ts';
 import { SimClock, SimQuartz } from './sim-clock.ts';
 import { SimDirectory } from './sim-directory.ts';
@@ -31,7 +31,7 @@ export interface LogLine {
   readonly fields: LogFields;
 }
 
-/** Background jobs of a node; on the real host: STORAGE_JOBS. */
+/** Background jobs of a node; on the real host: FILTERED_JOBS. */
 const JOB_BODIES: JobBodies = { flush, scrub, compaction };
 
 /** Built-in merge functions only: modules of users would be loaded from the real file system. */

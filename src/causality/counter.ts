@@ -39,6 +39,7 @@ import {
 } from './origin.ts';
 import { trimmed } from './pruning.ts';
 import type { Sibling, StoredObject } from './siblings.ts';
+import { isStub, STUB_EXPIRY } from './stub.ts';
 import { covers, descends, mergeVectors, type VersionVector } from './version-vector.ts';
 
 export interface Counter {
@@ -79,7 +80,7 @@ export interface Share {
 }
 
 /** A longer text is no sum of ours. */
-const DIGITS_MAX = 40;
+export const INTEGER_BYTES_MAX = 40;
 const INTEGER = /^(0|-?[1-9]\d*)$/;
 const NO_VALUE = Buffer.alloc(0);
 const NO_ORDER: CounterOrder = { baseNode: NO_NODE, expiryOrigin: NO_ORIGIN, expiryNode: NO_NODE };
@@ -244,6 +245,8 @@ interface Parts extends CounterOrder {
   readonly baseTime: HybridTime;
   /** Undefined if the key was deleted. */
   readonly base: bigint | Buffer | undefined;
+  /** Whether the base was a text that has expired and was stripped (expired-values.ts). */
+  readonly isStripped: boolean;
   readonly deleted: Origin | undefined;
   readonly expiryTime: HybridTime;
   readonly expiresAt: number;
@@ -274,6 +277,7 @@ function partsOf(own: StoredObject, other: StoredObject): Parts[] {
       baseOrigin: isErased ? NO_ORIGIN : origin,
       baseTime: isErased ? 0 : (counter?.baseTime ?? time),
       base: isErased ? undefined : baseOf(sibling, shares),
+      isStripped: !isErased && isStub(sibling),
       deleted: isErased ? undefined : sibling.deleted,
       ...counterOrderOf(sibling),
       ...(isErased && { baseNode: NO_NODE }),
@@ -292,8 +296,8 @@ function baseOf(sibling: Sibling, shares: readonly Share[]) {
   return number === undefined ? value : number - sumOf(shares, baseOriginOf(sibling));
 }
 
-function integerIn(value: Buffer): bigint | undefined {
-  if (value.length > DIGITS_MAX) return undefined;
+export function integerIn(value: Buffer): bigint | undefined {
+  if (value.length > INTEGER_BYTES_MAX) return undefined;
   const text = value.toString('latin1');
   return INTEGER.test(text) ? BigInt(text) : undefined;
 }
@@ -332,11 +336,11 @@ function joined(a: Parts, b: Parts): Parts {
     a.expiryNode - b.expiryNode ||
     a.expiresAt - b.expiresAt;
   const { dot, time, newestOrigin } = isNewer >= 0 ? a : b;
-  const { base, baseOrigin, baseTime, baseNode, deleted } = isBase >= 0 ? a : b;
+  const { base, baseOrigin, baseTime, baseNode, isStripped, deleted } = isBase >= 0 ? a : b;
   const { expiryOrigin, expiryTime, expiryNode, expiresAt } = isExpiry >= 0 ? a : b;
   return {
     ...{ dot, time, newestOrigin, hasOrigins: a.hasOrigins || b.hasOrigins },
-    ...{ base, baseOrigin, baseTime, baseNode, deleted },
+    ...{ base, baseOrigin, baseTime, baseNode, isStripped, deleted },
     ...{ expiryOrigin, expiryTime, expiryNode, expiresAt },
     shares: unionOf(a.shares, b.shares),
   };
@@ -383,7 +387,9 @@ function siblingOf(parts: Parts): Sibling {
   const number = typeof base === 'bigint' ? base : 0n;
   const sum = number + sumOf(shares, baseOrigin);
   const value = Buffer.isBuffer(base) ? base : Buffer.from(String(sum));
-  return { ...facts, expiresAt: parts.expiresAt, isTombstone: false, value };
+  // A later expiry of the counter must not make a stub look like a live, empty value.
+  const expiresAt = parts.isStripped ? STUB_EXPIRY : parts.expiresAt;
+  return { ...facts, expiresAt, isTombstone: false, value };
 }
 
 /** False if the newest write is blind and has replaced everything: it is its own origin. */

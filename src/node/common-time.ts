@@ -107,6 +107,18 @@ export class CommonTime {
   }
 
   /**
+   * The latest time that the clocks of a majority of all members have reached. Unlike the median of
+   * the known clocks, it is never ahead because of a minority. It is 0 if too few are known.
+   */
+  majorityMs(): number {
+    const nowMs = this.#clock.monotonicMs();
+    const others = [...this.#readings.values()].map((reading) => nowMs + offsetOf(reading));
+    const latestFirst = [this.#clock.wallMs(), ...others].sort((a, b) => b - a);
+    const members = Math.max(this.#memberCount, latestFirst.length);
+    return Math.min(this.wallMs(), Math.floor(latestFirst[Math.floor(members / 2)] ?? 0));
+  }
+
+  /**
    * Milliseconds by which the clock of `member`, by default our own, is ahead of the common time;
    * negative if it is behind. Undefined if the member has not been heard.
    */

@@ -26,6 +26,8 @@ export interface NodeOptions {
   readonly storage?: EngineOptions;
   /** Milliseconds between the latest delete in a slot and the purge round that erases it. */
   readonly purgeRestMs?: number;
+  /** Milliseconds for which an expired value keeps its bytes (expiry/expiry-horizon.ts). */
+  readonly expiryGraceMs?: number;
   /** Milliseconds between two comparisons with the other replicas. */
   readonly antiEntropyMs?: number | undefined;
   /** Limit for copying whole slots from other nodes; by default there is none. */

@@ -46,6 +46,7 @@ import { LiveClusterInfo, memberHealth } from './cluster-info.ts';
 import { ClusterMap, notAMember } from './cluster-map.ts';
 import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
 import { ControlPlane } from './control-plane.ts';
+import { startExpiryHorizon } from './expiry/expiry-horizon.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
 import { type Burden, GossipAgent } from './gossip-agent.ts';
 import { Healing } from './healing.ts';
@@ -226,6 +227,7 @@ export class Node implements Store {
       counters: this.#rounds.counters,
       restMs: options.purgeRestMs ?? PURGE_REST_MS,
     });
+    startExpiryHorizon(loaded, map.time, options.expiryGraceMs);
     const say = (outgoing: Outgoing) => peers.gossip(outgoing);
     const onTick = (nowMs: number) => {
       context.admission.awake(nowMs);

@@ -204,6 +204,11 @@ export interface Engine extends Reader {
   /** Resolves when durableSequence() has reached `sequence`; rejects as Written.durable does. */
   whenDurable(sequence: number): Promise<void>;
   snapshot(): Snapshot;
+  /**
+   * Flushes and compactions strip values that have expired by `horizonMs()`, in milliseconds since
+   * 1970 (expiry-filter.ts). Until this is called, they strip nothing.
+   */
+  setExpiryHorizon(horizonMs: () => number): void;
   readonly identity: Identity;
   /** The budget of `--memory`, to which indexes outside the engine report their size too. */
   readonly memory: MemoryBudget;
@@ -292,6 +297,12 @@ export interface EngineStats {
   readonly compactionBytesWritten: number;
   /** Bytes of large values that compactions moved out of value files that were mostly garbage. */
   readonly valueBytesMoved: number;
+  /** Bytes of expired values that flushes and compactions removed, before compression. */
+  readonly expiredBytesStripped: number;
+  /** By how much compactions reduced the tables and the large values that these refer to. */
+  readonly compactionBytesFreed: number;
+  /** Estimated bytes of tables and large values that have expired or were replaced. */
+  readonly deadBytes: number;
   /** Failed attempts of flushes, compactions and scrubbing; each is retried. */
   readonly backgroundFailures: number;
   /** Writes whose confirmation was delayed, and writes that were refused with OVERLOADED. */

@@ -1,6 +1,8 @@
 // The background job "flush": writes a sealed memtable to a table of level 0. It sorts the keys,
 // writes the entries in this order and makes the table durable. Large values go into a value file
-// beside it. Entries whose slot was dropped since are left out; if none is left, there is no table.
+// beside it. Expired values are stripped. Entries whose slot was dropped since are left out; if
+// none is left, there is no table.
+//
 // The job reads the records in place: their memory is shared between threads, and a sealed memtable
 // does not change.
 //
@@ -11,6 +13,7 @@ import { SLOT_COUNT } from '../base/ids.ts';
 import type { Disk, DiskFile, JobPace } from '../host/host.ts';
 import { PACE_BYTES } from './compaction/paced-job.ts';
 import { type Drop, NO_DROPS } from './drop-map.ts';
+import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from './expiry-filter.ts';
 import { type ArenaImage, RecordArena } from './memtable/record-arena.ts';
 import { sortKeys } from './memtable/slot-orders.ts';
 import { TableWriter } from './sstable/table-writer.ts';
@@ -29,6 +32,8 @@ export interface FlushJob {
   readonly drops: readonly Drop[];
   /** `drops` contains all drops up to this sequence. */
   readonly droppedUpTo: number;
+  /** Values that have expired by this time are stripped. */
+  readonly horizonMs: number;
 }
 
 export type FlushResult = FlushDone | { readonly kind: 'cancelled' };
@@ -37,23 +42,33 @@ export interface FlushDone {
   readonly kind: 'done';
   /** Empty if all entries were dropped. */
   readonly tables: readonly TableInfo[];
+  /** Bytes of expired values that the table lacks. */
+  readonly bytesStripped: number;
 }
 
 /** The table is durable when the promise resolves. Rejects with DISK_FULL or IO_ERROR. */
-export async function runFlush(disk: Disk, job: FlushJob, pace: JobPace): Promise<FlushResult> {
+export async function runFlush(
+  disk: Disk,
+  job: FlushJob,
+  pace: JobPace,
+  filter: ExpiryFilter = NO_EXPIRY,
+): Promise<FlushResult> {
+  const stripper = new ExpiryStripper(filter, job.horizonMs);
   const name = tableName(job.number);
   const file = await disk.create(name);
   const large = new ValueFileWriter(disk, { takeNumber: () => job.valuesNumber });
   try {
-    const table = await writeTable(file, large, job, pace);
+    const table = await writeTable({ file, large, stripper }, job, pace);
     await file.close();
     if (table !== undefined) {
       await disk.syncDirectory();
-      return { kind: 'done', tables: [table] };
+      return { kind: 'done', tables: [table], bytesStripped: stripper.bytesStripped };
     }
     await disk.remove(name);
     await large.remove();
-    return pace.isCancelled ? { kind: 'cancelled' } : { kind: 'done', tables: [] };
+    return pace.isCancelled
+      ? { kind: 'cancelled' }
+      : { kind: 'done', tables: [], bytesStripped: 0 };
   } catch (error) {
     const unremoved = (): undefined => undefined;
     await file.close().catch(unremoved);
@@ -63,10 +78,15 @@ export async function runFlush(disk: Disk, job: FlushJob, pace: JobPace): Promis
   }
 }
 
+interface FlushOutput {
+  readonly file: DiskFile;
+  readonly large: ValueFileWriter;
+  readonly stripper: ExpiryStripper;
+}
+
 /** Returns undefined if the job was cancelled or all entries were dropped. */
 async function writeTable(
-  file: DiskFile,
-  large: ValueFileWriter,
+  { file, large, stripper }: FlushOutput,
   { image, number, largeValueBytes, drops, droppedUpTo }: FlushJob,
   pace: JobPace,
 ): Promise<TableInfo | undefined> {
@@ -74,17 +94,20 @@ async function writeTable(
   const sorted = new SortedKeys(arena);
   const hidden = NO_DROPS.with(drops);
   // A table of level 0 is compacted soon: compressing it costs more than it saves.
-  const options = { compression: false, expectedEntries: sorted.count };
+  const options = { compression: false, expectedEntries: sorted.count, expiry: stripper.filter };
   const writer = new TableWriter(file, number, options);
   let entries = 0;
   let unpaced = 0;
   for (const keys of sorted.slots()) {
     for (const key of keys) {
-      const entry = arena.entryAt(key);
-      if (hidden.hides(entry.key, entry.sequence)) continue;
+      const whole = arena.entryAt(key);
+      if (hidden.hides(whole.key, whole.sequence)) continue;
+      const entry = stripper.strip(whole);
       entries += 1;
       const isLarge = entry.kind === VALUE && entry.value.length >= largeValueBytes;
-      const kept = isLarge ? pointing(entry, await large.put(entry.value)) : entry;
+      const kept = isLarge
+        ? pointing(entry, await large.put(entry.value), stripper.expiryOf(entry))
+        : entry;
       const writing = writer.add(kept);
       if (writing !== undefined) await writing;
       unpaced += entry.key.length + entry.value.length;
@@ -100,8 +123,13 @@ async function writeTable(
 }
 
 /** Entry point of the background job. */
-export function runJob(disk: Disk, order: unknown, pace: JobPace): Promise<FlushResult> {
-  return runFlush(disk, order as FlushJob, pace);
+export function runJob(
+  disk: Disk,
+  order: unknown,
+  pace: JobPace,
+  filter?: ExpiryFilter,
+): Promise<FlushResult> {
+  return runFlush(disk, order as FlushJob, pace, filter);
 }
 
 const KEYSPACES = 256;

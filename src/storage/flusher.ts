@@ -41,6 +41,8 @@ export interface FlusherParts {
   readonly tables: TableStore;
   /** Values of this length or more go into a value file. */
   readonly largeValueBytes: number;
+  /** See Engine.setExpiryHorizon. */
+  readonly horizonMs: () => number;
   /** See PacedOrder. */
   readonly leastPace: () => number;
   /** Called in the same turn of the event loop in which a table replaces a memtable. */
@@ -60,6 +62,7 @@ export class Flusher {
   #current: PacedJob | undefined;
   #flushes = 0;
   #bytesWritten = 0;
+  #bytesStripped = 0;
 
   constructor(parts: FlusherParts) {
     this.#parts = parts;
@@ -72,6 +75,11 @@ export class Flusher {
 
   get bytesWritten(): number {
     return this.#bytesWritten;
+  }
+
+  /** Bytes of expired values that flushes have left out. */
+  get bytesStripped(): number {
+    return this.#bytesStripped;
   }
 
   /** Cancels the running flush and resolves when it has ended. */
@@ -127,6 +135,7 @@ export class Flusher {
       largeValueBytes,
       drops: tables.drops.upTo(memtable.lastSequence).drops(),
       droppedUpTo: memtable.lastSequence,
+      horizonMs: this.#parts.horizonMs(),
     });
     if (info === undefined) return [];
     const bytes = info.bytes + bytesOfUses(info.values);
@@ -143,6 +152,7 @@ export class Flusher {
     try {
       const result = (await this.#current.done) as FlushResult;
       if (result.kind === 'cancelled') throw engineClosed();
+      this.#bytesStripped += result.bytesStripped;
       return result.tables.map(restored);
     } catch (error) {
       const { number, valuesNumber } = order;

@@ -116,6 +116,8 @@ const PROPERTIES = {
   ...{ entries: 60, removals: 3, sequenceMin: 1, sequenceMax: 300, rawBytes: 4_000 },
   ...{ firstKey: Buffer.from('\0\0\x07a'), lastKey: Buffer.from('\0\0\x08z') },
   values: [5, 700].map((file) => ({ file, values: 3, bytes: 2 ** 30 })),
+  // Two points, of which the second expires.
+  sample: Buffer.from('02' + '04000007618002' + '00' + '040000087a8002' + '7f' + 'a08d06', 'hex'),
 };
 const POINTER = { file: 700, offset: 2 ** 30, pieceBytes: 9_005, valueBytes: 20_000 };
 const IDENTITY = { ...OWNER, incarnation: 28_000_000, closedAt: 2 ** 41 };
@@ -203,7 +205,7 @@ const PARSERS: readonly Parser[] = [
   },
   {
     name: 'properties',
-    samples: [encodeProperties(PROPERTIES)],
+    samples: [encodeProperties(PROPERTIES), encodeProperties({ ...PROPERTIES, sample: undefined })],
     codes: ['BAD_BYTES'],
     read(bytes) {
       const properties = decodeProperties(bytes);

@@ -14,6 +14,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { DiskLock, Host, Timer } from '../host/host.ts';
 import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
 import { paceOfWrites } from './compaction/paced-job.ts';
+import { Reclaimer } from './compaction/reclaimer.ts';
 import type {
   Change,
   DigestTable,
@@ -90,6 +91,7 @@ export class LogStructuredEngine implements Engine {
   readonly #log: CommitLog;
   readonly #flusher: Flusher;
   readonly #compactor: Compactor;
+  readonly #reclaimer: Reclaimer;
   readonly #scrubber: Scrubber;
   readonly #identity: OwnIdentity;
   readonly #change = new ChangeView();
@@ -98,6 +100,7 @@ export class LogStructuredEngine implements Engine {
    */
   readonly #refusals: Readonly<Record<'diskFull' | 'overloaded', KvorumError>>;
   #view: LayeredView;
+  #horizonMs = () => 0;
   #closing: Promise<void> | undefined;
   /** Starts the flush of drops, and of deletes while space is low. */
   #freeing: { readonly timer: Timer; readonly isLate: boolean } | undefined;
@@ -125,25 +128,43 @@ export class LogStructuredEngine implements Engine {
     const leastPaceUnless = (isBehind: () => boolean) => () => {
       return isBehind() || recovered.space.isLow ? Number.POSITIVE_INFINITY : writePace();
     };
+    const horizonMs = () => this.#horizonMs();
     this.#flusher = new Flusher({
       host,
       memtables: this.#memtables,
       tables: this.#tables,
       log: this.#log,
       largeValueBytes: limits.largeValueBytes,
+      horizonMs,
       leastPace: leastPaceUnless(() => this.#memtables.sealedCount + this.#memtables.fill >= 1.5),
       onFlushed: () => {
         this.#renewView();
         this.#compactor.poke();
       },
     });
+    this.#reclaimer = new Reclaimer({
+      clock: host.clock,
+      tables: this.#tables,
+      memtables: this.#memtables,
+      options: limits.compaction,
+      logStats: () => this.#log.stats(),
+      horizonMs,
+      flush: () => this.#freeLog(),
+      onDue: () => this.#compactor.poke(),
+    });
+    const compactionPace = leastPaceUnless(
+      () => this.#tables.set.level0.length >= LEVEL0_TABLES_LATE,
+    );
     this.#compactor = new Compactor({
       host,
       tables: this.#tables,
       options: limits.compaction,
+      reclaimer: this.#reclaimer,
+      largeValueBytes: limits.largeValueBytes,
+      horizonMs,
       bytesMax: () => recovered.space.compactionBytesMax,
       isSpaceLow: () => recovered.space.isLow,
-      leastPace: leastPaceUnless(() => this.#tables.set.level0.length >= LEVEL0_TABLES_LATE),
+      leastPace: () => Math.max(compactionPace(), this.#reclaimer.leastPace),
       onCompacted: () => this.#renewView(),
     });
     this.#scrubber = new Scrubber({
@@ -265,6 +286,10 @@ export class LogStructuredEngine implements Engine {
     return new PinnedSnapshot(new LayeredView(layers, this.#reportError));
   }
 
+  setExpiryHorizon(horizonMs: () => number): void {
+    this.#horizonMs = horizonMs;
+  }
+
   lastSequence(): number {
     return this.#log.lastSequence;
   }
@@ -305,6 +330,7 @@ export class LogStructuredEngine implements Engine {
       tables: this.#tables,
       flusher: this.#flusher,
       compactor: this.#compactor,
+      reclaimer: this.#reclaimer,
       scrubber: this.#scrubber,
       cache,
       memory: this.memory,
@@ -399,6 +425,18 @@ export class LogStructuredEngine implements Engine {
     if (!this.#memtables.active.isEmpty) this.#seal();
   }
 
+  /** Flushes all writes, and lets the current segment of the log go even if no write follows. */
+  #freeLog(): void {
+    if (this.#log.state !== 'open' || this.#identity.isProvisional) return;
+    // A flush that waits for further drops is not brought forward.
+    if (this.#log.lastSequence === 0 || this.#freeing !== undefined) return;
+    // Even an empty memtable is flushed, because only a flush removes segments.
+    this.#memtables.active.noteDrop(this.#log.lastSequence);
+    this.#seal();
+    // The log begins the next segment with its next batch.
+    this.#log.append([], 0);
+  }
+
   /** A drop is settled when the writes before it are flushed. One flush settles many drops. */
   #flushDrops(waitMs = 0): void {
     if (!this.#tables.drops.areSettled) this.#flushSoon(waitMs);
@@ -448,6 +486,7 @@ export class LogStructuredEngine implements Engine {
   async #close(): Promise<void> {
     try {
       this.#freeing?.timer.cancel();
+      this.#reclaimer.stop();
       const logClosed = this.#log.close();
       this.#recovered.space.stop();
       const stopped = [this.#flusher.stop(), this.#compactor.stop(), this.#scrubber.stop()];
@@ -493,6 +532,7 @@ export interface StatsSources {
   readonly tables: TableStore;
   readonly flusher: Flusher;
   readonly compactor: Compactor;
+  readonly reclaimer: Reclaimer;
   readonly cache: BlockCache;
   readonly memory: MemoryBudget;
   readonly recovered: RecoveredLog;
@@ -528,6 +568,8 @@ export function engineStats(sources: StatsSources): EngineStats {
     flushes: flusher.flushes,
     flushBytesWritten: flusher.bytesWritten,
     ...compactor.counts,
+    expiredBytesStripped: flusher.bytesStripped + compactor.counts.expiredBytesStripped,
+    deadBytes: sources.reclaimer.estimator.totals().dead,
     backgroundFailures: flusher.loop.failures + compactor.loop.failures + scrubber.failures,
     ...counts,
     blockCacheBytes: cache.bytes,

@@ -216,7 +216,8 @@ function nextIncarnation(
   return maybeRenewIdentity(host, before, before.incarnation);
 }
 
-export interface ReplayOverflowParts extends Omit<FlusherParts, 'log' | 'onFlushed' | 'leastPace'> {
+export interface ReplayOverflowParts
+  extends Omit<FlusherParts, 'log' | 'onFlushed' | 'leastPace' | 'horizonMs'> {
   /** First segment that the manifest needs. */
   readonly firstSegment: number;
 }
@@ -245,6 +246,7 @@ export class ReplayOverflow {
       ...parts,
       log: this.#log,
       leastPace,
+      horizonMs: () => 0,
       onFlushed: () => undefined,
     });
   }

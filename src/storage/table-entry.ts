@@ -24,6 +24,9 @@ export const REMOVAL = 1;
  */
 export const POINTER = 2;
 
+/** The expiry of a value that does not expire. */
+export const NEVER = Number.POSITIVE_INFINITY;
+
 /** Where a stored value lies. One object is reused for many look-ups. */
 export class StoredSpan extends ByteSpan {
   /** Sequence of the write that stored the value. */

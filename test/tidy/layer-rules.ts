@@ -17,6 +17,12 @@ const USERS = ['src/access/user.ts'];
 const PURE = ['src/causality/', 'src/ring/', 'src/membership/'];
 /** The only files of storage that other folders import. */
 const STORAGE_DOORS = ['src/storage/engine.ts', 'src/storage/open-engine.ts'];
+/** The background jobs that take an expiry filter, and its interface. */
+const FILTERED_JOBS = [
+  'src/storage/expiry-filter.ts',
+  'src/storage/flush-job.ts',
+  'src/storage/compaction/compaction-job.ts',
+];
 const BELOW_REPLICATION = [
   'src/base/',
   ...HOST_SEAM,
@@ -29,6 +35,7 @@ const BELOW_NODE = [
   ...BELOW_REPLICATION,
   ...USERS,
   ...STORAGE_DOORS,
+  ...FILTERED_JOBS,
   'src/replication/',
   'src/consensus/',
   'src/topology/',

@@ -13,6 +13,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
+import { STUB_EXPIRY } from '../../causality/stub.ts';
 import type { Timer } from '../../host/host.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { BaseContext } from '../context.ts';
@@ -63,6 +64,15 @@ export class EndedKeys {
     this.#listen(this.#tell, tellCopy);
   }
 
+  /** No key that expired up to this time is still to be published. */
+  get publishedUntilMs(): number {
+    let untilMs = Number.POSITIVE_INFINITY;
+    for (const { nextMs, told, toldMs } of this.#slots.values()) {
+      untilMs = Math.min(untilMs, told === undefined ? Math.max(toldMs, nextMs - 1) : toldMs);
+    }
+    return untilMs;
+  }
+
   get #isOn(): boolean {
     return this.#tell !== undefined || this.#tellCopy !== undefined;
   }
@@ -97,7 +107,7 @@ export class EndedKeys {
       const key = at instanceof KeySpan ? at.view() : at.key;
       if (slot !== undefined) this.#tellOnce(slot, key, wasMs);
     }
-    if (isMs !== 0 && isMs !== Number.POSITIVE_INFINITY) {
+    if (isMs > STUB_EXPIRY && isMs !== Number.POSITIVE_INFINITY) {
       // It may expire before it is stored.
       this.#watch(at, isMs, Math.min(nowMs, isMs - 1));
     }

@@ -7,6 +7,9 @@
 // live, which keeps the maps small for any number of keys. Every write updates them. Keys from
 // before the start are counted slot by slot after the first query, slowly, because they must be
 // read from disk.
+//
+// A stub (causality/expired-values.ts) has lost its expiry, so a change of it is subtracted from
+// another past moment than it was added to. Only the sum over all past moments has a meaning.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -15,6 +18,7 @@ import type { SlotSet } from '../../base/slot-set.ts';
 import { millisOf } from '../../causality/hybrid-clock.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
+import { STUB_EXPIRY } from '../../causality/stub.ts';
 import type { Timer } from '../../host/host.ts';
 import type { KeySpan, ScanRange } from '../../storage/engine.ts';
 import type { BaseContext } from '../context.ts';
@@ -37,9 +41,12 @@ interface Group {
   readonly slot: Slot;
   /** Number of keys by time of expiry, in milliseconds since 1970; no entry is 0. */
   readonly byMoment: Map<number, number>;
+  /** At this size of `byMoment`, its past moments are combined. */
+  momentsMax: number;
 }
 
 const MOMENTS_PER_LIFE = 512;
+const MOMENTS_MAX = 4 * MOMENTS_PER_LIFE;
 /**
  * Time in milliseconds for which keys from before the start are counted without a pause. The pause
  * then lasts SHARE times as long.
@@ -102,6 +109,20 @@ export class ExpiringKeys {
       if (isNews && this.#leads(at.keyspace, group)) this.#expired += 1;
     }
     if (is !== NEVER) add(group, is, 1);
+    if (group.byMoment.size >= group.momentsMax) this.#combinePast(group);
+  }
+
+  #combinePast(group: Group): void {
+    this.#countExpired();
+    const untilMs = Math.min(this.#expiredUntilMs, this.#context.view.erasableMs());
+    let past = 0;
+    for (const [moment, count] of group.byMoment) {
+      if (moment > untilMs) continue;
+      past += count;
+      group.byMoment.delete(moment);
+    }
+    if (past !== 0) add(group, STUB_EXPIRY, past);
+    group.momentsMax = Math.max(MOMENTS_MAX, 2 * group.byMoment.size);
   }
 
   /** Counts the keyspace anew after some of its slots were dropped. */
@@ -126,6 +147,11 @@ export class ExpiringKeys {
 
   /** Keys that have expired since the start in slots of which this node was first live primary. */
   get expired(): number {
+    this.#countExpired();
+    return this.#expired;
+  }
+
+  #countExpired(): void {
     const nowMs = this.#context.view.wallMs();
     for (const [keyspace, groups] of this.#groups.entries()) {
       for (const group of groups?.values() ?? []) {
@@ -136,7 +162,6 @@ export class ExpiringKeys {
       }
     }
     this.#expiredUntilMs = Math.max(this.#expiredUntilMs, nowMs);
-    return this.#expired;
   }
 
   /**
@@ -173,7 +198,7 @@ export class ExpiringKeys {
     const primaries = view.primaries(keyspace, slot);
     let group = groups.get(primaries);
     if (group === undefined) {
-      group = { slot, byMoment: new Map() };
+      group = { slot, byMoment: new Map(), momentsMax: MOMENTS_MAX };
       groups.set(primaries, group);
     }
     return group;
@@ -243,7 +268,7 @@ function momentOf(object: ObjectVersion): number {
   return Math.ceil(expiresAt / grainMs) * grainMs;
 }
 
-function add({ byMoment }: Group, moment: number, difference: 1 | -1): void {
+function add({ byMoment }: Group, moment: number, difference: number): void {
   const count = (byMoment.get(moment) ?? 0) + difference;
   if (count === 0) byMoment.delete(moment);
   else byMoment.set(moment, count);

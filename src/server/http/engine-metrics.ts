@@ -209,6 +209,21 @@ const DISK_ROWS: readonly MetricRow[] = [
     'Bytes of large values that compactions wrote again to be rid of garbage.',
     ofEngine(({ valueBytesMoved }) => valueBytesMoved),
   ),
+  gauge(
+    'kvorum_engine_dead_bytes',
+    'Estimated bytes of tables and large values that have expired or were replaced.',
+    ofEngine(({ deadBytes }) => deadBytes),
+  ),
+  counter(
+    'kvorum_engine_stripped_bytes_total',
+    'Bytes of expired values that flushes and compactions removed, before compression.',
+    ofEngine(({ expiredBytesStripped }) => expiredBytesStripped),
+  ),
+  counter(
+    'kvorum_engine_reclaimed_bytes_total',
+    'Bytes of expired, deleted and overwritten data that compactions removed from tables.',
+    ofEngine(({ compactionBytesFreed }) => compactionBytesFreed),
+  ),
   counter(
     'kvorum_engine_written_bytes_total',
     'Bytes written to disk, by why.',

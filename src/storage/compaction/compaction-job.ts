@@ -1,7 +1,7 @@
 // The background job "compaction": merges input tables into fewer, larger ones. The outputs have
 // only the newest entry of each key. Entries that a drop hides are left out, and so are removals
-// where the plan says that no older entry remains. Large values stay in their value files, except
-// in files that are being given up.
+// where the plan says that no older entry remains. Expired values are stripped. Large values stay
+// in their value files, except in files that are being given up.
 //
 // The job runs on the thread for background jobs. It uses only the disk, and changes only the files
 // that it creates:
@@ -12,13 +12,16 @@
 // A job that fails or is cancelled deletes its files. A file that cannot be deleted is in no
 // manifest, and recovery deletes it.
 
+import { thenOrNow } from '../../base/maybe-promise.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
 import type { Drop } from '../drop-map.ts';
+import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
 import { corruption } from '../storage-errors.ts';
 import {
   asBuffer,
+  REMOVAL,
   restored,
   TABLE_KEY_PREFIX_BYTES,
   type TableEntry,
@@ -28,12 +31,14 @@ import {
 } from '../table-entry.ts';
 import { openValueFile } from '../values/value-file.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
-import type { PlannedOutput } from './compaction-plan.ts';
+import { bytesOf, type PlannedOutput } from './compaction-plan.ts';
 import { type Outputs, OutputTables } from './output-tables.ts';
 import { PACE_BYTES } from './paced-job.ts';
 
 export interface CompactionJob {
   readonly inputs: readonly TableInfo[];
+  /** Newer tables that stay as they are. Entries of the inputs that they replace are left out. */
+  readonly masks: readonly TableInfo[];
   /** The key ranges of the output tables, in ascending order, with their levels. */
   readonly outputs: readonly PlannedOutput[];
   /** A table that reaches this size is closed, and its range continues in another one. */
@@ -55,15 +60,19 @@ export interface CompactionJob {
   readonly drops: readonly Drop[];
   /** `drops` contains all drops up to this sequence. */
   readonly droppedUpTo: number;
+  /** Values that have expired by this time are stripped. */
+  readonly horizonMs: number;
 }
 
 export type CompactionResult = CompactionDone | { readonly kind: 'cancelled' };
 
 export interface CompactionDone extends Outputs {
   readonly kind: 'done';
-  /** Bytes of the input tables and of the values that were moved. */
+  /** Bytes of the input tables and of the large values that were read. */
   readonly bytesRead: number;
   readonly bytesWritten: number;
+  /** Bytes of expired values that the outputs lack. */
+  readonly bytesStripped: number;
   /**
    * Entries that no output has: replaced by newer ones, dropped, or removals with nothing left to
    * hide.
@@ -85,12 +94,17 @@ export async function runCompaction(
   disk: Disk,
   job: CompactionJob,
   pace: JobPace,
+  filter: ExpiryFilter = NO_EXPIRY,
 ): Promise<CompactionResult> {
   const inputs: Table[] = [];
-  const outputs = new OutputTables(disk, job);
+  const masks: Table[] = [];
+  const stripper = new ExpiryStripper(filter, job.horizonMs);
+  const outputs = new OutputTables(disk, job, stripper);
   try {
     for (const { number } of job.inputs) inputs.push(await openTable(disk, number, NO_CACHE()));
-    const merged = new MergeCursor(sourcesOf(job.inputs, inputs));
+    for (const { number } of job.masks) masks.push(await openTable(disk, number, NO_CACHE()));
+    const maskSources = masks.map((mask) => maskSourceOf(mask, job.inputs));
+    const merged = new MergeCursor([...sourcesOf(job.inputs, inputs), ...maskSources]);
     await writeMerged(merged, outputs, pace);
     const written = pace.isCancelled ? undefined : await outputs.finish();
     if (written !== undefined) await verify(disk, written, job, pace);
@@ -99,12 +113,15 @@ export async function runCompaction(
       return { kind: 'cancelled' };
     }
     const entriesDropped = merged.dropped + outputs.dropped;
-    return { kind: 'done', ...written, entriesDropped, ...bytesOf(job, written) };
+    const bytesRead = bytesOf(job.inputs) + outputs.valueBytesRead;
+    const bytesWritten = bytesOf(written.tables) + written.moved.bytesWritten;
+    const { bytesStripped } = stripper;
+    return { kind: 'done', ...written, entriesDropped, bytesRead, bytesWritten, bytesStripped };
   } catch (error) {
     await outputs.remove();
     throw error;
   } finally {
-    for (const table of inputs) await table.close();
+    for (const table of [...inputs, ...masks]) await table.close();
   }
 }
 
@@ -123,10 +140,10 @@ async function writeMerged(
     const block = next instanceof Promise ? await next : next;
     if (block === undefined) return;
     for (const entry of block) {
-      const writing = outputs.add(entry);
+      const writing = entry.value === MASKED ? undefined : outputs.add(entry);
       if (writing !== undefined) await writing;
       passed += entry.key.length + entry.value.length;
-      const unpaced = passed + outputs.bytesMoved - paced;
+      const unpaced = passed + outputs.valueBytesRead - paced;
       if (unpaced < PACE_BYTES) continue;
       await pace.spend(unpaced);
       if (pace.isCancelled) return;
@@ -147,6 +164,21 @@ function sourcesOf(infos: readonly TableInfo[], tables: readonly Table[]): Entry
     const inOrder = each.map(({ table }) => table);
     return level === 0 ? inOrder.map((table) => new TableRow([table])) : [new TableRow(inOrder)];
   });
+}
+
+/** The value of every entry of a mask. Such an entry wins the merge, but is not written. */
+const MASKED = Buffer.alloc(0);
+
+/** The entries of the mask within the key range of the inputs. */
+function maskSourceOf(mask: Table, inputs: readonly TableInfo[]): EntryBlocks {
+  const keys = inputs.flatMap(({ firstKey, lastKey }) => [firstKey, lastKey]).sort(Buffer.compare);
+  const cursor = mask.cursor(keys[0] as TableKey, keys.at(-1), { fillCache: false });
+  const withoutValues = (block: readonly TableEntry[] | undefined) => {
+    return block?.map(
+      ({ key, sequence }): TableEntry => ({ key, kind: REMOVAL, sequence, value: MASKED }),
+    );
+  };
+  return { nextBlock: () => thenOrNow(cursor.nextBlock(), withoutValues) };
 }
 
 /** The entries of tables that do not overlap, one table after the other. */
@@ -178,15 +210,6 @@ class TableRow implements EntryBlocks {
   #open(table: Table | undefined): EntryBlocks | undefined {
     return table?.cursor(table.info.firstKey, undefined, { fillCache: false });
   }
-}
-
-function bytesOf(
-  { inputs }: CompactionJob,
-  { tables, moved }: Outputs,
-): Pick<CompactionDone, 'bytesRead' | 'bytesWritten'> {
-  const sum = (infos: readonly TableInfo[]) => infos.reduce((all, { bytes }) => all + bytes, 0);
-  const bytesRead = sum(inputs) + moved.bytesMoved;
-  return { bytesRead, bytesWritten: sum(tables) + moved.bytesWritten };
 }
 
 /** Reads the outputs again, as later readers will. Rejects with CORRUPTION. */
@@ -234,10 +257,15 @@ async function verifyTable(
  * Entry point of the background job. Restores the Buffers that copying between threads has turned
  * into Uint8Arrays.
  */
-export async function runJob(disk: Disk, order: unknown, pace: JobPace): Promise<unknown> {
+export async function runJob(
+  disk: Disk,
+  order: unknown,
+  pace: JobPace,
+  filter?: ExpiryFilter,
+): Promise<unknown> {
   const job = order as CompactionJob;
   const outputs = job.outputs.map((each) => ({ ...each, from: asBuffer(each.from) }));
-  return runCompaction(disk, { ...job, inputs: job.inputs.map(restored), outputs }, pace);
+  return runCompaction(disk, { ...job, inputs: job.inputs.map(restored), outputs }, pace, filter);
 }
 
 /** Blocks of entries in ascending order of keys; undefined at the end. */

@@ -78,9 +78,13 @@ export const PLAN_DEFAULTS: PlanOptions = {
 };
 
 export interface CompactionPlan {
-  /** `relocation` is planned in relocation.ts, the others here. */
-  readonly kind: 'flushed' | 'tier' | 'bottom' | 'dropped' | 'relocation';
+  /** `relocation` is planned in relocation.ts, `reclaim` in reclaim-plan.ts, the others here. */
+  readonly kind: 'flushed' | 'tier' | 'bottom' | 'dropped' | 'relocation' | 'reclaim';
   readonly inputs: readonly TableInfo[];
+  /** Newer tables that stay as they are. Entries of the inputs that they replace are left out. */
+  readonly masks?: readonly TableInfo[];
+  /** Estimated size of the outputs, if it is known to be less than that of the inputs. */
+  readonly neededBytes?: number;
   /** The key ranges of the output tables. A range without entries gets no table. */
   readonly outputs: readonly PlannedOutput[];
   /** Number of file numbers to reserve. */
@@ -420,6 +424,6 @@ export function bytesOf(tables: readonly TableInfo[]): number {
 }
 
 /** Size of the tables and of the large values that they refer to. */
-function wholeBytesOf(tables: readonly TableInfo[]): number {
+export function wholeBytesOf(tables: readonly TableInfo[]): number {
   return tables.reduce((sum, { values }) => sum + bytesOfUses(values), bytesOf(tables));
 }

@@ -9,14 +9,15 @@
 //
 // A compaction that may not fit on the disk is not started: it would take the last space from the
 // log and from flushes, only to fail. While space is low, or if no planned step fits, small steps
-// that free space are run instead (freeing-plan.ts).
+// that free space are run instead (freeing-plan.ts). Tables with many dead bytes are rewritten
+// (reclaim-plan.ts) when nothing else is due, or first of all while space is low.
 
 import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import type { ScrubOrder, ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
-import { restored, tableName } from '../table-entry.ts';
+import { restored, type TableInfo, tableName } from '../table-entry.ts';
 import type { LiveTable } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { CompactionDone, CompactionJob, CompactionResult } from './compaction-job.ts';
@@ -25,9 +26,11 @@ import {
   type CompactionPlan,
   type PlanOptions,
   planCompaction,
+  wholeBytesOf,
 } from './compaction-plan.ts';
 import { planFreeing } from './freeing-plan.ts';
 import { startPacedJob } from './paced-job.ts';
+import type { Reclaimer } from './reclaimer.ts';
 import {
   bytesToMove,
   type CompactionStep,
@@ -40,6 +43,11 @@ export interface CompactorParts {
   readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
   readonly tables: TableStore;
   readonly options: CompactorOptions;
+  readonly reclaimer: Reclaimer;
+  /** Values of this length or more are in value files. */
+  readonly largeValueBytes: number;
+  /** See Engine.setExpiryHorizon. */
+  readonly horizonMs: () => number;
   /** Disk space that one compaction may use, in bytes. */
   readonly bytesMax: () => number;
   /** Whether freeing space has priority. */
@@ -60,6 +68,8 @@ const SPACE_RETRY_MS = 1_000;
 interface Finished {
   readonly plan: CompactionPlan;
   readonly result: CompactionDone;
+  /** The tables had all writes up to this sequence when the step was planned. */
+  readonly flushedSequence: number;
 }
 
 /** Size of the value files that compaction writes, in tables of the usual size. */
@@ -78,6 +88,8 @@ export class Compactor {
   #bytesRead = 0;
   #bytesWritten = 0;
   #valueBytesMoved = 0;
+  #bytesStripped = 0;
+  #bytesFreed = 0;
 
   constructor(parts: CompactorParts) {
     this.#parts = parts;
@@ -91,6 +103,8 @@ export class Compactor {
       compactionBytesRead: this.#bytesRead,
       compactionBytesWritten: this.#bytesWritten,
       valueBytesMoved: this.#valueBytesMoved,
+      expiredBytesStripped: this.#bytesStripped,
+      compactionBytesFreed: this.#bytesFreed,
     };
   }
 
@@ -151,14 +165,16 @@ export class Compactor {
 
   /** The steps that are due, the best one first; the others need less space. */
   #steps(): CompactionStep[] {
-    const { options, tables } = this.#parts;
+    const { isSpaceLow, options, reclaimer, tables } = this.#parts;
     // Sound tables and suspects must be of the same set: a removal is left out where no suspect
     // overlaps, so none may be missing.
     const sound = tables.set.sound.map(({ info }) => info);
     const suspects = tables.set.suspects.map(({ info }) => info);
     const plan = planCompaction({ sound, suspects, drops: tables.drops.settled }, options);
     const relocation = planRelocation(sound, suspects, tables.values.readable);
-    return stepsOf(plan, relocation);
+    const usual = stepsOf(plan, relocation);
+    const reclaim = stepsOf(reclaimer.plan(), undefined);
+    return isSpaceLow() ? [...reclaim, ...usual] : [...usual, ...reclaim];
   }
 
   /**
@@ -169,6 +185,7 @@ export class Compactor {
     const { bytesMax, isSpaceLow, options, tables } = this.#parts;
     const usual = steps.find((each) => this.#hasRoomFor(each));
     if (!isSpaceLow() && (usual !== undefined || steps.length === 0)) return usual;
+    if (usual?.plan.kind === 'reclaim') return usual;
     const sound = tables.set.sound.map(({ info }) => info);
     const suspects = tables.set.suspects.map(({ info }) => info);
     const plan = planFreeing({ sound, suspects }, options, bytesMax());
@@ -177,7 +194,8 @@ export class Compactor {
 
   /** Whether the step fits: its outputs are never larger than its inputs. */
   #hasRoomFor({ plan, givenUp }: CompactionStep): boolean {
-    return bytesOf(plan.inputs) + bytesToMove(plan.inputs, givenUp) <= this.#parts.bytesMax();
+    const { inputs, neededBytes = bytesOf(inputs) } = plan;
+    return neededBytes + bytesToMove(inputs, givenUp) <= this.#parts.bytesMax();
   }
 
   /** `waiting` is a step that does not fit on the disk. */
@@ -196,12 +214,13 @@ export class Compactor {
   async #run({ plan, givenUp }: CompactionStep): Promise<Finished | undefined> {
     const { host, leastPace, tables } = this.#parts;
     const job = this.#jobOf(plan, givenUp);
+    const { flushedSequence } = tables.manifest;
     const compaction = startCompaction(host, job, leastPace);
     this.#current = { compaction, plan };
     try {
       const result = await compaction.done;
       this.loop.checkGoesOn();
-      return result.kind === 'done' ? { plan, result } : undefined;
+      return result.kind === 'done' ? { plan, result, flushedSequence } : undefined;
     } catch (error) {
       if (hasCode(error, 'JOB_FAILED')) {
         const { numbersFrom, moves } = job;
@@ -215,28 +234,31 @@ export class Compactor {
   }
 
   #jobOf(plan: CompactionPlan, givenUp: ReadonlySet<number>): CompactionJob {
-    const { options, tables } = this.#parts;
-    const { inputs, numbersCount, outputs, tableBytesMax } = plan;
+    const { horizonMs, largeValueBytes, options, tables } = this.#parts;
+    const { inputs, masks = [], numbersCount, outputs, tableBytesMax } = plan;
     const moves = movesOf(inputs, givenUp, VALUE_FILE_TABLES * options.tableBytesTarget);
     return {
       inputs,
+      masks,
       outputs,
       tableBytesMax,
       numbersFrom: tables.takeNumbers(numbersCount),
       numbersCount,
-      moves: { ...moves, numbersFrom: tables.takeNumbers(moves.numbersCount) },
+      moves: { ...moves, largeValueBytes, numbersFrom: tables.takeNumbers(moves.numbersCount) },
       compressedFromLevel: options.lastLevel,
       verifies: options.verifies,
       drops: tables.drops.settled.drops(),
       droppedUpTo: tables.drops.settledUpTo,
+      horizonMs: horizonMs(),
     };
   }
 
-  async #install({ plan, result }: Finished): Promise<void> {
-    const { host, onCompacted, tables } = this.#parts;
+  async #install({ plan, result, flushedSequence }: Finished): Promise<void> {
+    const { host, onCompacted, reclaimer, tables } = this.#parts;
     const removed = plan.inputs.map(({ number }) => number);
     const installed = () => {
       this.#finished = undefined;
+      if (plan.masks?.length) reclaimer.estimator.recordMasked(result.tables, flushedSequence);
       onCompacted();
     };
     try {
@@ -247,22 +269,24 @@ export class Compactor {
       if (hasCode(error, 'CORRUPTION')) this.#finished = undefined;
       throw error;
     }
-    const { bytesRead, bytesWritten, entriesDropped, moved } = result;
+    const { bytesRead, bytesStripped, bytesWritten, entriesDropped, moved } = result;
     tables.values.setAside(moved.unreadable);
     this.#compactions += 1;
     this.#valueBytesMoved += moved.bytesMoved;
     this.#bytesRead += bytesRead;
     this.#bytesWritten += bytesWritten;
     const { kind, inputs } = plan;
+    this.#bytesStripped += bytesStripped;
+    this.#bytesFreed += Math.max(0, wholeBytesOf(inputs) - wholeBytesOf(result.tables));
     const counts = { inputs: inputs.length, outputs: result.tables.length, entriesDropped };
-    const bytes = { bytesRead, bytesWritten, valueBytesMoved: moved.bytesMoved };
+    const bytes = { bytesRead, bytesWritten, bytesStripped, valueBytesMoved: moved.bytesMoved };
     host.log.info('compacted', { kind, ...counts, ...bytes });
   }
 
   /** Verifies the inputs and marks the damaged ones as suspects. Returns whether there were any. */
   async #markSuspects(plan: CompactionPlan): Promise<boolean> {
     const { host, tables } = this.#parts;
-    const numbers = new Set(plan.inputs.map(({ number }) => number));
+    const numbers = new Set(tablesReadBy(plan).map(({ number }) => number));
     const suspects: number[] = [];
     for (const table of tables.set.all) {
       if (!numbers.has(table.info.number) || (await this.#isSound(table))) continue;
@@ -285,10 +309,14 @@ export class Compactor {
 }
 
 /** Whether a job failed with this error because it could not read an input, not for its outputs. */
-function isOfInput(error: unknown, { inputs }: CompactionPlan): boolean {
+function isOfInput(error: unknown, plan: CompactionPlan): boolean {
   if (hasCode(error, 'CORRUPTION')) return true;
   if (!hasCode(error, 'IO_ERROR')) return false;
-  return inputs.some(({ number }) => tableName(number) === fileOf(error));
+  return tablesReadBy(plan).some(({ number }) => tableName(number) === fileOf(error));
+}
+
+function tablesReadBy({ inputs, masks = [] }: CompactionPlan): TableInfo[] {
+  return [...inputs, ...masks];
 }
 
 export interface Compaction {

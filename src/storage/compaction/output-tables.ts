@@ -1,9 +1,10 @@
 // The output of a compaction: tables that are cut where the plan says, and value files with the
 // values that it moves. At most one file of each type is open at a time. Dropped entries and
-// removals that have nothing left to hide are filtered out here.
+// removals that have nothing left to hide are filtered out here, and expired values are stripped.
 
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { type DropMap, NO_DROPS } from '../drop-map.ts';
+import type { ExpiryStripper } from '../expiry-filter.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import {
   REMOVAL,
@@ -27,6 +28,7 @@ export class OutputTables {
   readonly #job: CompactionJob;
   readonly #drops: DropMap;
   readonly #mover: ValueMover;
+  readonly #stripper: ExpiryStripper;
   readonly #expectedEntries: number;
   readonly #names: string[] = [];
   readonly #infos: TableInfo[] = [];
@@ -39,19 +41,20 @@ export class OutputTables {
   /** Number of entries that were filtered out. */
   dropped = 0;
 
-  constructor(disk: Disk, job: CompactionJob) {
+  constructor(disk: Disk, job: CompactionJob, stripper: ExpiryStripper) {
     this.#disk = disk;
     this.#job = job;
     this.#drops = NO_DROPS.with(job.drops);
-    this.#mover = new ValueMover(disk, job.moves);
+    this.#mover = new ValueMover(disk, job.moves, stripper);
+    this.#stripper = stripper;
     const entries = job.inputs.reduce((sum, info) => sum + info.entries, 0);
     this.#expectedEntries = Math.ceil(entries / Math.max(1, job.outputs.length));
     this.#nextFrom = job.outputs[1]?.from;
   }
 
-  /** Bytes of large values that were moved so far. */
-  get bytesMoved(): number {
-    return this.#mover.bytesMoved;
+  /** Bytes of large values that were read so far. */
+  get valueBytesRead(): number {
+    return this.#mover.bytesRead;
   }
 
   /** Adds an entry. If it returns a promise, await it before adding the next one. */
@@ -62,7 +65,8 @@ export class OutputTables {
       this.dropped += 1;
       return;
     }
-    return this.#mover.concerns(entry) ? this.#move(entry) : this.#keep(entry);
+    if (this.#mover.concerns(entry)) return this.#move(entry);
+    return this.#keep(this.#stripper.strip(entry));
   }
 
   async #move(entry: TableEntry): Promise<void> {
@@ -132,7 +136,11 @@ export class OutputTables {
     this.#file = await this.#disk.create(tableName(number));
     const compression = this.#output.level >= compressedFromLevel;
     const expectedEntries = this.#expectedEntries;
-    this.#writer = new TableWriter(this.#file, number, { compression, expectedEntries });
+    this.#writer = new TableWriter(this.#file, number, {
+      compression,
+      expectedEntries,
+      expiry: this.#stripper.filter,
+    });
     return this.#writer;
   }
 

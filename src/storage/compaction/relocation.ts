@@ -99,7 +99,7 @@ export function movesOf(
   inputs: readonly TableInfo[],
   files: ReadonlySet<number>,
   fileBytesMax: number,
-): Omit<ValueMoves, 'numbersFrom'> {
+): Omit<ValueMoves, 'numbersFrom' | 'largeValueBytes'> {
   const numbersCount = 1 + Math.ceil(bytesToMove(inputs, files) / fileBytesMax);
   return { from: [...files], numbersCount, fileBytesMax };
 }

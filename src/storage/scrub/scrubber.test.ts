@@ -19,6 +19,9 @@ const OPTIONS: EngineOptions = {
   scrubPeriodMs: PERIOD_MS,
 };
 
+/** Beside such tables the log is too short for an idle flush, which replaces log and manifest. */
+const NO_IDLE_FLUSH: EngineOptions = { ...OPTIONS, tableBytesTarget: 2 ** 20 };
+
 /** An idle engine whose data is all in tables, without any reads or writes. */
 class Scrubbed {
   readonly server = new TestServer();
@@ -182,7 +185,7 @@ test('a file that is gone is damage', async () => {
 });
 
 test('rot in the log is healed: what stands in it goes into a table', async () => {
-  const scrubbed = await Scrubbed.filled();
+  const scrubbed = await Scrubbed.filled(NO_IDLE_FLUSH);
   await scrubbed.write('key 1');
   await scrubbed.write('key 2');
   const [segment = ''] = scrubbed.files('.kvlog');
@@ -198,7 +201,7 @@ test('rot in the log is healed: what stands in it goes into a table', async () =
 });
 
 test('rot in the manifest is healed', async () => {
-  const scrubbed = await Scrubbed.filled();
+  const scrubbed = await Scrubbed.filled(NO_IDLE_FLUSH);
   scrubbed.rot(MANIFEST_NAME);
   await scrubbed.periods(1.01);
   equal(scrubbed.engine.stats().scrub.damageFound, 1);

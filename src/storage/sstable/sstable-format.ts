@@ -18,9 +18,11 @@
 //               greater than its first key. length: of the piece. The first block is at offset 0.
 //   properties  entries varint · removals among them varint · sequence min, max varint ·
 //               first key bytes · last key bytes · bytes of keys and values varint ·
-//               uses of value files (values/value-pointer.ts)
+//               uses of value files (values/value-pointer.ts) · sample bytes (table-sample.ts)
 //   footer      length of the blocks u64 · filter u32 · index u32 · properties u32 ·
 //               table number u32 · format u32 · crc32 u32 · magic u32                  36 bytes
+//
+// Format 3 has no sample, and no expiry in its pointers.
 //
 // Every later format must keep the length of the footer and the meaning of its last 16 bytes, so
 // that a damaged format number is not mistaken for a newer format. The checksum of the footer
@@ -30,13 +32,13 @@
 // user:3 at offset 4 of value file 2 (7), in slot 2a07:
 //
 //   block       00 · 0001 · 00000018 · 0000 0000 · 00 09 04 002a07757365723a31 · 09 01 06 37 ·
-//               08 01 01 32 · 08 01 05 33 · 24 616461 · b009 616c616e · 21 · 1e 02 04 12 0d ·
-//               ef86758b
-//   filter      00 · 0001 · 514e28b7 01 0000000a 000000f100008600002b000000d40000 · e1cd11a6
-//   index       00 · 00000001 · 00 01 00 37 · 718108d3
-//   properties  00 · 04 01 07 ac02 · 09 002a07757365723a31 · 09 002a07757365723a33 · 30 ·
-//               01 02 01 16 · f82350dc
-//   footer      0000000000000037 00000020 0000000d 00000023 00000001 00000003 4321526d 4b565442
+//               08 01 01 32 · 08 01 06 33 · 24 616461 · b009 616c616e · 21 · 1e 02 04 12 0d 00 ·
+//               0bd1b5f9
+//   filter      00 · 0001 · 514e28b7 01 0000000a 000000f100008600002b000000d40000 · bd77ddb9
+//   index       00 · 00000001 · 00 01 00 38 · 10354ecf
+//   properties  00 · 04 01 07 ac02 · 09 002a07757365723a31 · 09 002a07757365723a33 · 31 ·
+//               01 02 01 16 · 01 00 · 9cd15af8
+//   footer      0000000000000038 00000020 0000000d 00000025 00000001 00000004 e24a316a 4b565442
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
@@ -44,8 +46,10 @@ import { checkFormat, corruptionAt, decodingAt } from '../storage-errors.ts';
 import { type TableFile, tableName } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 import { openPiece } from './piece.ts';
+import { decodeSample } from './table-sample.ts';
 
-export const TABLE_FORMAT = 3;
+export const TABLE_FORMAT = 4;
+const UNSAMPLED_FORMAT = 3;
 export const FOOTER_BYTES = 36;
 /** "KVTB". */
 const MAGIC = 0x4b565442;
@@ -100,7 +104,7 @@ export function decodeFooter(footer: Buffer, number: number, fileBytes: number):
     throw tableCorruption(number, offset, 'the checksum of the footer is wrong');
   }
   const format = footer.readUInt32BE(24);
-  checkFormat(tableName(number), format, TABLE_FORMAT);
+  if (format !== UNSAMPLED_FORMAT) checkFormat(tableName(number), format, TABLE_FORMAT);
   const found = footer.readUInt32BE(20);
   if (found !== number)
     throw tableCorruption(number, offset, `the footer is that of table ${found}`);
@@ -121,6 +125,8 @@ export function decodeFooter(footer: Buffer, number: number, fileBytes: number):
 export interface TableProperties extends Omit<TableFile, 'number' | 'bytes'> {
   /** Total length of keys, values and pointers before prefix compression and LZ4. */
   readonly rawBytes: number;
+  /** The encoded sample; undefined in a table of format 3. */
+  readonly sample: Buffer | undefined;
 }
 
 export function encodeProperties(properties: TableProperties): Buffer {
@@ -133,6 +139,7 @@ export function encodeProperties(properties: TableProperties): Buffer {
   writer.bytes(properties.lastKey);
   writer.varint(properties.rawBytes);
   encodeUses(writer, properties.values);
+  if (properties.sample !== undefined) writer.bytes(properties.sample);
   return writer.view();
 }
 
@@ -148,8 +155,10 @@ export function decodeProperties(payload: Buffer): TableProperties {
     lastKey: Buffer.from(reader.bytes()),
     rawBytes: reader.varint(),
     values: decodeUses(reader),
+    sample: reader.left === 0 ? undefined : reader.bytes(),
   };
   reader.end();
+  if (properties.sample !== undefined) decodeSample(properties.sample);
   if (properties.firstKey.compare(properties.lastKey) > 0) throw badBytes('the keys descend');
   return properties;
 }

@@ -103,6 +103,8 @@ async function readPart(file: DiskFile, number: number, part: Part): Promise<Buf
 export class Table {
   readonly number: number;
   readonly info: TableFile;
+  /** See table-sample.ts; undefined in a table of format 3. */
+  readonly sample: Buffer | undefined;
   readonly #file: DiskFile;
   readonly #blocks: BlockFile;
   readonly #filter: Filter;
@@ -113,7 +115,8 @@ export class Table {
 
   /** Use openTable(). */
   constructor(file: DiskFile, number: number, parts: Parts, cache: BlockCache) {
-    const { rawBytes: _, ...about } = parts.properties;
+    const { rawBytes: _, sample, ...about } = parts.properties;
+    this.sample = sample;
     this.number = number;
     this.info = { number, bytes: file.size(), ...about };
     this.#file = file;
@@ -152,6 +155,11 @@ export class Table {
     const kind = peekInBlock(payload, key, found);
     if (kind === undefined) this.#filterFalsePositives += 1;
     return kind;
+  }
+
+  /** Asks only the filter, and does not count as a lookup. `hash` is hashOfTableKey(key). */
+  mayHave(hash: number): boolean {
+    return this.#filter.mayContain(hash);
   }
 
   /**

@@ -9,6 +9,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import type { DiskFile } from '../../host/host.ts';
+import { type ExpiryFilter, NO_EXPIRY } from '../expiry-filter.ts';
 import {
   POINTER,
   REMOVAL,
@@ -23,12 +24,15 @@ import { IndexWriter } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
 import { PLAIN, seedOf, writePiece } from './piece.ts';
 import { encodeFooter, encodeProperties, type Layout } from './sstable-format.ts';
+import { TableSampler } from './table-sample.ts';
 
 export interface TableWriterOptions {
   /** Whether blocks are compressed with LZ4; only those are for which it saves an eighth. */
   readonly compression: boolean;
   /** Approximate number of entries, which determines the shape of the filter. */
   readonly expectedEntries: number;
+  /** Tells the sample which bytes expire; by default none do. */
+  readonly expiry?: ExpiryFilter;
 }
 
 /** Large enough that a write costs little compared with building its bytes. */
@@ -43,6 +47,7 @@ export class TableWriter {
   readonly #block = new BlockWriter();
   readonly #index = new IndexWriter();
   readonly #filter: FilterWriter;
+  readonly #sampler: TableSampler;
   /** Bytes that are built but not yet written to the file. */
   readonly #out = new ByteWriter();
   #written = 0;
@@ -64,6 +69,7 @@ export class TableWriter {
     this.#number = number;
     this.#compression = options.compression;
     this.#filter = new FilterWriter(options.expectedEntries);
+    this.#sampler = new TableSampler(options.expiry ?? NO_EXPIRY);
   }
 
   /** Approximate size of the file if the table ended here. */
@@ -86,6 +92,7 @@ export class TableWriter {
     this.#block.add(entry, shared);
     this.#filter.add(hashOfTableKey(entry.key));
     this.#recordEntry(entry, shared);
+    this.#sampler.add(entry);
     if (!this.#block.isFull) return;
     this.#endBlock();
     if (this.#out.length >= WRITE_BYTES) return this.#write();
@@ -99,7 +106,8 @@ export class TableWriter {
     const filterBytes = await this.#writeFilter();
     const indexBytes = this.#writePiece(this.#index.encode(), false);
     const description = this.#describe();
-    const properties = encodeProperties({ ...description, rawBytes: this.#rawBytes });
+    const sample = this.#sampler.encode(this.#offset);
+    const properties = encodeProperties({ ...description, rawBytes: this.#rawBytes, sample });
     const propertiesBytes = this.#writePiece(properties, false);
     const layout: Layout = { blocksBytes, filterBytes, indexBytes, propertiesBytes };
     this.#out.raw(encodeFooter(layout, this.#number));

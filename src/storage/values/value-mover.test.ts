@@ -16,7 +16,7 @@ const VALUES = ['one', 'two', 'three', 'four'].map((text) => Buffer.from(text.re
 async function scene(tests: TestValues, fileBytesMax = 1e9) {
   const pointers = await tests.writeValues(1, VALUES);
   const others = await tests.writeValues(2, VALUES);
-  const moves = { from: [1], numbersFrom: 10, numbersCount: 4, fileBytesMax };
+  const moves = { from: [1], numbersFrom: 10, numbersCount: 4, fileBytesMax, largeValueBytes: 1 };
   const entriesOf = (all: readonly ValuePointer[]) =>
     all.map((each) => pointerEntry('key', each, 5));
   return {

@@ -1,13 +1,15 @@
 // Moves live values out of value files that compaction gives up, while it processes the pointers to
-// them. A value that cannot be read stays where it is, and so does its pointer. Reading that value
-// then fails with CORRUPTION, but all other values of the file are saved.
+// them, and replaces expired values with what the expiry filter leaves of them. A value that cannot
+// be read stays where it is, and so does its pointer. Reading that value then fails with
+// CORRUPTION, but all other values of the file are saved.
 
 import { assert } from '../../base/assert.ts';
 import type { Disk } from '../../host/host.ts';
+import { ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import { isDamage } from '../storage-errors.ts';
-import { POINTER, type TableEntry } from '../table-entry.ts';
+import { POINTER, type TableEntry, VALUE } from '../table-entry.ts';
 import { openValueFile, type ValueFile } from './value-file.ts';
-import { decodePointer, pointing, type ValuePointer } from './value-pointer.ts';
+import { decodePointer, expiryOfPointer, pointing, type ValuePointer } from './value-pointer.ts';
 import { ValueFileWriter } from './value-writer.ts';
 
 /** The order to move values, as plain data that can be sent to another thread. */
@@ -22,6 +24,8 @@ export interface ValueMoves {
   readonly numbersCount: number;
   /** A new value file is begun when the current one has reached this size. */
   readonly fileBytesMax: number;
+  /** What is left of an expired value goes into the table if it is shorter than this. */
+  readonly largeValueBytes: number;
 }
 
 /** The result of the moves, also as plain data. */
@@ -40,11 +44,20 @@ export class ValueMover {
   readonly #disk: Disk;
   readonly #from: ReadonlySet<number>;
   readonly #writer: ValueFileWriter;
+  readonly #stripper: ExpiryStripper;
+  readonly #largeValueBytes: number;
   readonly #sources = new Map<number, ValueFile>();
   readonly #unreadable = new Set<number>();
   #bytesMoved = 0;
+  #bytesExamined = 0;
 
-  constructor(disk: Disk, { from, numbersFrom, numbersCount, fileBytesMax }: ValueMoves) {
+  constructor(
+    disk: Disk,
+    { from, numbersFrom, numbersCount, fileBytesMax, largeValueBytes }: ValueMoves,
+    stripper = new ExpiryStripper(NO_EXPIRY, 0),
+  ) {
+    this.#stripper = stripper;
+    this.#largeValueBytes = largeValueBytes;
     this.#disk = disk;
     this.#from = new Set(from);
     let number = numbersFrom;
@@ -52,30 +65,60 @@ export class ValueMover {
       assert(number < numbersFrom + numbersCount, 'there are numbers for all that is moved');
       return number++;
     };
-    this.#writer = new ValueFileWriter(disk, { takeNumber, bytesMax: fileBytesMax });
+    // The size of stripped values is not known in advance, so the last file takes all that is left.
+    const isFull = (bytes: number) => bytes >= fileBytesMax && number < numbersFrom + numbersCount;
+    this.#writer = new ValueFileWriter(disk, { takeNumber, isFull });
   }
 
-  /** Total length of the values that were moved so far. */
-  get bytesMoved(): number {
-    return this.#bytesMoved;
+  /** Total length of the values that were read so far, to move or to strip them. */
+  get bytesRead(): number {
+    return this.#bytesMoved + this.#bytesExamined;
   }
 
-  /** Whether the value of this entry must be moved. */
+  /** Whether the value of this entry must be moved or stripped. */
   concerns({ kind, value }: TableEntry): boolean {
-    if (kind !== POINTER || this.#from.size === 0) return false;
-    return this.#from.has(decodePointer(value).file);
+    if (kind !== POINTER) return false;
+    if (expiryOfPointer(value) <= this.#stripper.horizonMs) return true;
+    return this.#from.size > 0 && this.#from.has(decodePointer(value).file);
   }
 
   /**
-   * Moves the value of `entry` and returns the entry with the new pointer. If the value cannot be
-   * read, `entry` is returned unchanged. Rejects with DISK_FULL or IO_ERROR.
+   * Moves or strips the value of `entry` and returns the new entry. If the value cannot be read,
+   * the entry keeps pointing to it. Rejects with DISK_FULL or IO_ERROR.
    */
-  async move(entry: TableEntry): Promise<TableEntry> {
+  move(entry: TableEntry): Promise<TableEntry> {
     const pointer = decodePointer(entry.value);
-    const content = await this.#read(pointer);
+    const expiresAt = expiryOfPointer(entry.value);
+    const hasExpired = expiresAt <= this.#stripper.horizonMs;
+    return hasExpired ? this.#strip(entry, pointer) : this.#relocate(entry, pointer, expiresAt);
+  }
+
+  async #relocate(
+    entry: TableEntry,
+    pointer: ValuePointer,
+    expiresAt: number,
+  ): Promise<TableEntry> {
+    const content = await this.#read(pointer, (file) => file.readContent(pointer));
     if (content === undefined) return entry;
     this.#bytesMoved += pointer.pieceBytes;
-    return pointing(entry, await this.#writer.putContent(content, pointer.valueBytes));
+    return pointing(entry, await this.#writer.putContent(content, pointer.valueBytes), expiresAt);
+  }
+
+  async #strip(entry: TableEntry, pointer: ValuePointer): Promise<TableEntry> {
+    const value = await this.#read(pointer, (file) => file.read(pointer));
+    // Without its expiry, an unreadable value causes no further compactions.
+    if (value === undefined) return pointing(entry, pointer);
+    this.#bytesExamined += pointer.pieceBytes;
+    const whole: TableEntry = { ...entry, kind: VALUE, value };
+    const stripped = this.#stripper.strip(whole);
+    const expiresAt = this.#stripper.expiryOf(stripped);
+    if (stripped !== whole) {
+      if (stripped.value.length < this.#largeValueBytes) return stripped;
+      return pointing(entry, await this.#writer.put(stripped.value), expiresAt);
+    }
+    // The pointer was written without an expiry, and the value is alive.
+    const dated = pointing(entry, pointer, expiresAt);
+    return this.#from.has(pointer.file) ? this.#relocate(dated, pointer, expiresAt) : dated;
   }
 
   /**
@@ -102,13 +145,17 @@ export class ValueMover {
   }
 
   /** Returns undefined if the value is damaged. The fault may have passed when it is read again. */
-  async #read(pointer: ValuePointer, isRepeated = false): Promise<Buffer | undefined> {
+  async #read(
+    pointer: ValuePointer,
+    read: (file: ValueFile) => Buffer | Promise<Buffer>,
+    isRepeated = false,
+  ): Promise<Buffer | undefined> {
     try {
       const file = this.#sources.get(pointer.file) ?? (await this.#openFile(pointer.file));
-      return await file.readContent(pointer);
+      return await read(file);
     } catch (error) {
       if (!isDamage(error)) throw error;
-      if (!isRepeated) return this.#read(pointer, true);
+      if (!isRepeated) return this.#read(pointer, read, true);
       this.#unreadable.add(pointer.file);
       return undefined;
     }

@@ -3,12 +3,13 @@
 // they take. The manifest repeats them. Everything else is derived: a value file lives as long as a
 // table uses it, and the rest of its records is garbage.
 //
-//   pointer   file number varint · offset varint · length of the piece varint · of the value varint
+//   pointer   file number varint · offset varint · length of the piece varint ·
+//             length of the value varint · expiry varint, 0 for none; tables of format 3 may lack it
 //   uses      number of files varint · use*                            ascending by file
 //   use       file number varint · values varint · bytes varint
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
-import { POINTER, type TableEntry } from '../table-entry.ts';
+import { NEVER, POINTER, type TableEntry } from '../table-entry.ts';
 
 /** Length of the field before each piece in a value file; see value-file.ts. */
 export const LENGTH_BYTES = 4;
@@ -31,31 +32,62 @@ export function recordBytesOf({ pieceBytes }: ValuePointer): number {
   return LENGTH_BYTES + pieceBytes;
 }
 
-/** Returns an entry for the same key and sequence that points to `pointer`. */
-export function pointing({ key, sequence }: TableEntry, pointer: ValuePointer): TableEntry {
-  return { key, kind: POINTER, sequence, value: encodePointer(pointer) };
+/**
+ * Returns an entry for the same key and sequence that points to `pointer`. It includes the expiry
+ * of the value (expiry-filter.ts), so that compactions need not read values that are alive.
+ */
+export function pointing(
+  { key, sequence }: TableEntry,
+  pointer: ValuePointer,
+  expiresAt = NEVER,
+): TableEntry {
+  return { key, kind: POINTER, sequence, value: encodePointer(pointer, expiresAt) };
 }
 
-export function encodePointer({ file, offset, pieceBytes, valueBytes }: ValuePointer): Buffer {
+export function encodePointer(
+  { file, offset, pieceBytes, valueBytes }: ValuePointer,
+  expiresAt = NEVER,
+): Buffer {
   const writer = new ByteWriter(32);
   writer.varint(file);
   writer.varint(offset);
   writer.varint(pieceBytes);
   writer.varint(valueBytes);
+  writer.varint(expiresAt === NEVER ? 0 : expiresAt);
   return writer.view();
 }
 
 /** Throws BAD_BYTES. */
 export function decodePointer(bytes: Buffer): ValuePointer {
   const reader = new ByteReader(bytes);
-  const pointer = {
+  const pointer = readPointer(reader);
+  readExpiry(reader);
+  return pointer;
+}
+
+/** The expiry of the value to which an encoded pointer refers. Throws BAD_BYTES. */
+export function expiryOfPointer(bytes: Buffer): number {
+  const reader = new ByteReader(bytes);
+  readPointer(reader);
+  return readExpiry(reader);
+}
+
+/** A value of unknown expiry counts as expired, so that the next compaction examines it. */
+const UNKNOWN_EXPIRY = 1;
+
+function readExpiry(reader: ByteReader): number {
+  const expiresAt = reader.left === 0 ? UNKNOWN_EXPIRY : reader.varint();
+  reader.end();
+  return expiresAt === 0 ? NEVER : expiresAt;
+}
+
+function readPointer(reader: ByteReader): ValuePointer {
+  return {
     file: reader.varint(),
     offset: reader.varint(),
     pieceBytes: reader.varint(),
     valueBytes: reader.varint(),
   };
-  reader.end();
-  return pointer;
 }
 
 /** The values of one value file that a table refers to. */

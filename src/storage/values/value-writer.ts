@@ -14,10 +14,8 @@ import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 export interface ValueFileOptions {
   /** Returns a file number that was never used in the directory. */
   readonly takeNumber: () => number;
-  /**
-   * A new file is begun when the current one has reached this size; by default there is only one.
-   */
-  readonly bytesMax?: number;
+  /** Whether a file of this size is followed by a new file; by default there is only one. */
+  readonly isFull?: (bytes: number) => boolean;
 }
 
 interface OpenFile {
@@ -84,8 +82,8 @@ export class ValueFileWriter {
   }
 
   async #put(add: (writer: ValueWriter) => ValuePointer): Promise<ValuePointer> {
-    const { bytesMax = Number.POSITIVE_INFINITY } = this.#options;
-    if (this.#open !== undefined && this.#open.writer.bytes >= bytesMax) await this.finish();
+    const { isFull } = this.#options;
+    if (this.#open !== undefined && isFull?.(this.#open.writer.bytes)) await this.finish();
     const { writer } = this.#open ?? (await this.#beginFile());
     const pointer = add(writer);
     await writer.maybeWrite();

@@ -1,0 +1,27 @@
+// The time up to which the engine may remove expired values. A node decides that on its own and
+// cannot undo it, so the time is the earliest of these:
+//
+// - What the clocks of a majority of all members show, minus a grace period. A minority of wrong
+//   clocks, this node's included, therefore destroys nothing. The clock of a member that is down
+//   continues to count, from its last reading.
+// - The time up to which `expired` events were published, because a stub has lost its expiry.
+
+import type { ReplicaContext } from '../../replication/context.ts';
+import type { CommonTime } from '../common-time.ts';
+
+/**
+ * A node goes by its own clock while that is up to 3 s behind the common time. It must not meet the
+ * stub of a value that it considers alive.
+ */
+const GRACE_MS = 5_000;
+
+export function startExpiryHorizon(
+  { engine, expiring }: ReplicaContext,
+  time: CommonTime,
+  graceMs = GRACE_MS,
+): void {
+  engine.setExpiryHorizon(() => {
+    const horizonMs = Math.min(time.majorityMs() - graceMs, expiring.ended.publishedUntilMs);
+    return Math.max(0, horizonMs);
+  });
+}

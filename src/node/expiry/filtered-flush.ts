@@ -1,0 +1,7 @@
+// The background job "flush" of a node: that of the engine, with the filter for objects.
+
+import type { JobBody } from '../../host/host.ts';
+import { runJob as flush } from '../../storage/flush-job.ts';
+import { OBJECT_FILTER } from './object-filter.ts';
+
+export const runJob: JobBody = (disk, order, pace) => flush(disk, order, pace, OBJECT_FILTER);

@@ -1,0 +1,11 @@
+// The background jobs of a node. They run on another thread, which cannot be sent a function, so
+// the filter for objects reaches the engine's jobs through modules that import both.
+
+import { STORAGE_JOBS } from '../../storage/open-engine.ts';
+
+/** By the name of the job, the URL of a module that exports `runJob`. */
+export const FILTERED_JOBS: Readonly<Record<string, string>> = {
+  ...STORAGE_JOBS,
+  flush: new URL('./filtered-flush.ts', import.meta.url).href,
+  compaction: new URL('./filtered-compaction.ts', import.meta.url).href,
+};

@@ -1,0 +1,38 @@
+// The expiry filter of a node: it tells flushes and compactions what has expired in an object, and
+// replaces that with stubs (causality/expired-values.ts).
+
+import { hasCode } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import { INTEGER_BYTES_MAX } from '../../causality/counter.ts';
+import { firstStrippableMs, stripExpired } from '../../causality/expired-values.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
+import { STUB_EXPIRY } from '../../causality/stub.ts';
+import { HINTS_KEYSPACE } from '../../replication/replica/hint-book.ts';
+import { type ExpiryFilter, NEVER } from '../../storage/expiry-filter.ts';
+
+const plain = new PlainObject();
+
+export const OBJECT_FILTER: ExpiryFilter = {
+  expiryOf(keyspace: KeyspaceNumber, value: Buffer): number {
+    // This keyspace and the one after it hold the node's own records, which are not objects.
+    if (keyspace >= HINTS_KEYSPACE) return NEVER;
+    // Every entry of every flush and compaction passes here, so the usual ones are not decoded.
+    if (plain.read(value, 0, value.length)) {
+      if (plain.expiresAt <= STUB_EXPIRY || plain.isCounted) return NEVER;
+      if (plain.valueLength > INTEGER_BYTES_MAX) return plain.expiresAt;
+    }
+    try {
+      return firstStrippableMs(decodeObject(value));
+    } catch (error) {
+      // Compaction must go on. A read of the key reports that the object is invalid.
+      if (!hasCode(error, 'BAD_BYTES')) throw error;
+      return NEVER;
+    }
+  },
+
+  strip(keyspace: KeyspaceNumber, value: Buffer, horizonMs: number): Buffer {
+    if (OBJECT_FILTER.expiryOf(keyspace, value) > horizonMs) return value;
+    return encodeObject(stripExpired(decodeObject(value), horizonMs));
+  },
+};

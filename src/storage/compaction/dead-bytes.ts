@@ -1,0 +1,128 @@
+// Estimates the dead bytes of each table from its sample (sstable/table-sample.ts), without reading
+// from the disk and without any work on the path of a write. A sampled entry is
+//
+//   expired    if its expiry is not after the horizon,
+//   obsolete   if the filter of a newer table contains its key,
+//   unflushed  if only a memtable has its key: it becomes obsolete with the next flush.
+//
+// Estimates are derived from the current tables alone, so errors do not add up and nothing has to
+// be kept over a restart.
+
+import { NEVER } from '../expiry-filter.ts';
+import { KeySpan } from '../memtable/change-view.ts';
+import type { MemtableStack } from '../memtable/memtable-stack.ts';
+import { hashOfTableKey } from '../sstable/filter.ts';
+import type { Table } from '../sstable/table-reader.ts';
+import { decodeSample } from '../sstable/table-sample.ts';
+import { engineKeyOf, StoredSpan, type TableInfo } from '../table-entry.ts';
+import type { LiveTable } from '../tables/table-set.ts';
+import type { TableStore } from '../tables/table-store.ts';
+import { type DeadBytes, newerOver } from './reclaim-plan.ts';
+
+interface Estimate extends DeadBytes {
+  readonly unflushed: number;
+  /** The estimate holds while these are unchanged and the horizon is before `nextExpiryMs`. */
+  readonly lastSequence: number;
+  readonly flushedSequence: number;
+  readonly nextExpiryMs: number;
+}
+
+export class DeadBytesEstimator {
+  readonly #tables: TableStore;
+  readonly #memtables: MemtableStack;
+  readonly #key = new KeySpan();
+  readonly #found = new StoredSpan();
+  readonly #estimates = new Map<number, Estimate | 'unsampled'>();
+  /**
+   * By table number: the table has no entry that a write up to this sequence replaced. Without
+   * this, a false positive of a filter would have the same table rewritten again and again.
+   */
+  readonly #maskedUpTo = new Map<number, number>();
+
+  constructor(tables: TableStore, memtables: MemtableStack) {
+    this.#tables = tables;
+    this.#memtables = memtables;
+  }
+
+  /** By table number. */
+  get estimates(): ReadonlyMap<number, DeadBytes | 'unsampled'> {
+    return this.#estimates;
+  }
+
+  /** Sums over all sound tables. */
+  totals(): { readonly dead: number; readonly unflushed: number } {
+    let dead = 0;
+    let unflushed = 0;
+    for (const { info } of this.#tables.set.sound) {
+      const estimate = this.#estimates.get(info.number);
+      if (estimate === undefined || estimate === 'unsampled') continue;
+      dead += estimate.expired + estimate.obsolete;
+      if (estimate.flushedSequence === this.#flushedSequence) unflushed += estimate.unflushed;
+    }
+    return { dead, unflushed };
+  }
+
+  /** Records that the tables lack all entries that writes up to `sequence` replaced. */
+  recordMasked(tables: readonly TableInfo[], sequence: number): void {
+    for (const { number } of tables) this.#maskedUpTo.set(number, sequence);
+  }
+
+  /** Forgets tables that are gone. Returns the numbers of the tables that need a new estimate. */
+  outdated(horizonMs: number): number[] {
+    const numbers = new Set(this.#tables.set.sound.map(({ info }) => info.number));
+    for (const known of [this.#estimates, this.#maskedUpTo]) {
+      for (const number of known.keys()) if (!numbers.has(number)) known.delete(number);
+    }
+    return [...numbers].filter((number) => {
+      const estimate = this.#estimates.get(number);
+      if (estimate === undefined) return true;
+      if (estimate === 'unsampled') return false;
+      return (
+        estimate.nextExpiryMs <= horizonMs ||
+        estimate.lastSequence !== this.#memtables.active.lastSequence ||
+        estimate.flushedSequence !== this.#flushedSequence
+      );
+    });
+  }
+
+  /** Updates the estimates of those of the tables that still exist. */
+  update(numbers: readonly number[], horizonMs: number): void {
+    const sound = new Map(this.#tables.set.sound.map((table) => [table.info, table]));
+    const infos = [...sound.keys()];
+    for (const [info, table] of sound) {
+      if (!numbers.includes(info.number)) continue;
+      const maskedUpTo = this.#maskedUpTo.get(info.number) ?? 0;
+      const newer = newerOver(info, infos)
+        .filter(({ sequenceMax }) => sequenceMax > maskedUpTo)
+        .map((each) => sound.get(each) as LiveTable);
+      const { sample } = table.content as Table;
+      this.#estimates.set(
+        info.number,
+        sample === undefined ? 'unsampled' : this.#estimate(sample, newer, horizonMs),
+      );
+    }
+  }
+
+  get #flushedSequence(): number {
+    return this.#tables.manifest.flushedSequence;
+  }
+
+  #estimate(sample: Buffer, newer: readonly LiveTable[], horizonMs: number): Estimate {
+    const memtables = this.#memtables.newestFirst();
+    const sums = { expired: 0, obsolete: 0, unflushed: 0, nextExpiryMs: NEVER };
+    for (const { key, bytes, expiringBytes, expiresAt } of decodeSample(sample)) {
+      const expired = expiresAt <= horizonMs ? expiringBytes : 0;
+      if (expiresAt > horizonMs) sums.nextExpiryMs = Math.min(sums.nextExpiryMs, expiresAt);
+      sums.expired += expired;
+      const hash = hashOfTableKey(key);
+      const span = this.#key.of(engineKeyOf(key));
+      if (newer.some((table) => (table.content as Table).mayHave(hash) && table.covers(key))) {
+        sums.obsolete += bytes - expired;
+      } else if (memtables.some((memtable) => memtable.peek(span, this.#found) !== undefined)) {
+        sums.unflushed += bytes - expired;
+      }
+    }
+    const { lastSequence } = this.#memtables.active;
+    return { ...sums, lastSequence, flushedSequence: this.#flushedSequence };
+  }
+}
