@@ -13,7 +13,7 @@ import { hostname } from 'node:os';
 import type { UserRecord } from '../access/user.ts';
 import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { splitAddress } from '../base/ids.ts';
-import { giveHeapRoom } from '../host/heap-room.ts';
+import { governMainHeap } from '../host/heap-governor.ts';
 import type { Disk, Host, Log, LogFields } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
@@ -68,7 +68,7 @@ const PLAIN_HTTP =
 
 /** Resolves when a signal has stopped the node; rejects if it could not start. */
 export async function runNode(config: NodeConfig, options: RunOptions): Promise<void> {
-  giveHeapRoom();
+  governMainHeap();
   const log = nodeLog({ node: config.member.name, level: config.logLevel });
   process.on('exit', () => log.flush());
   crashOnBugs(log);

@@ -13,6 +13,7 @@
 import { writeSync } from 'node:fs';
 import { type Server, Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { noteTraffic } from './heap-governor.ts';
 
 interface InnerSocket {
   /** The connection. On Windows its descriptor is -1. */
@@ -36,6 +37,7 @@ export function withCheapReads(accepted: Socket): Socket {
   // After a look at its first bytes (tls-door.ts) a socket holds them for the next reader.
   if (!isUsual || accepted.readableLength > 0 || accepted instanceof TLSSocket) return accepted;
   const callback = (length: number) => {
+    noteTraffic(length);
     const chunk = Buffer.allocUnsafe(length);
     BUFFER.copy(chunk, 0, 0, length);
     socket.emit('data', chunk);
@@ -58,6 +60,7 @@ export function withCheapReads(accepted: Socket): Socket {
  * their number, which may be 0. The caller sends the rest with socket.write().
  */
 export function writeAtOnce(socket: Socket, bytes: Buffer, length: number): number {
+  noteTraffic(length);
   if (socket instanceof TLSSocket || !socket.writable || socket.writableLength > 0) return 0;
   const fd = (socket as unknown as InnerSocket)._handle?.fd ?? -1;
   if (fd < 0) return 0;

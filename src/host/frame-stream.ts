@@ -10,6 +10,7 @@ import { assert } from '../base/assert.ts';
 import { ByteReader, ByteWriter, badBytes, storeVarint, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { crc32 } from '../base/checksum.ts';
 import { type Address, asAddress } from '../base/ids.ts';
+import { noteTraffic } from './heap-governor.ts';
 import { FRAME_BYTES_MAX } from './host.ts';
 
 const HEADER_BYTES = 8;
@@ -112,6 +113,7 @@ export class FrameReader {
    * invalid one.
    */
   read(chunk: Buffer): void {
+    noteTraffic(chunk.length);
     let at = this.#heldLength === 0 ? 0 : this.#finishHeld(chunk);
     while (chunk.length - at >= HEADER_BYTES) {
       const length = this.#lengthAt(chunk, at);

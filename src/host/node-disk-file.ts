@@ -7,6 +7,7 @@
 import { constants, fdatasync, read, readSync, write } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { KvorumError, messageOf } from '../base/errors.ts';
+import { noteTraffic } from './heap-governor.ts';
 import type { DiskFile } from './host.ts';
 
 export interface OpenedFile {
@@ -42,6 +43,7 @@ export class NodeDiskFile implements DiskFile {
   }
 
   append(bytes: Buffer): Promise<void> {
+    noteTraffic(bytes.length);
     return this.#inTurn(async () => {
       for (let done = 0; done < bytes.length; ) {
         const left = bytes.length - done;
@@ -53,6 +55,7 @@ export class NodeDiskFile implements DiskFile {
   }
 
   async read(offset: number, length: number): Promise<Buffer> {
+    noteTraffic(length);
     const bytes = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, this.#size - offset)));
     let done = 0;
     while (done < bytes.length) {
@@ -64,6 +67,7 @@ export class NodeDiskFile implements DiskFile {
   }
 
   readNow(into: Buffer, offset: number): number | undefined {
+    noteTraffic(into.length);
     const fromMs = performance.now();
     if (!this.#directReads.may(fromMs, into.length)) return undefined;
     let done = 0;

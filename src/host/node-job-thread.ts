@@ -5,6 +5,7 @@ import { getPriority, setPriority } from 'node:os';
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../base/assert.ts';
 import { KvorumError } from '../base/errors.ts';
+import { governJobHeap } from './heap-governor.ts';
 import type { Disk, JobBody } from './host.ts';
 import { JobPacer } from './job-pacer.ts';
 import { detectModuleSyntax } from './module-syntax.ts';
@@ -33,6 +34,7 @@ const port = parentPort;
 assert(port !== null, 'this module runs on a thread of its own');
 if (process.platform === 'linux') yieldToRequests();
 if (loadsUserModules) detectModuleSyntax();
+else governJobHeap();
 /** Pacers of the running jobs, by name. */
 const pacers = new Map<string, JobPacer>();
 

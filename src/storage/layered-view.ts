@@ -68,14 +68,17 @@ export class LayeredView implements Reader {
     this.#onError = onError;
   }
 
-  /** Keeps the memtables' memory and the tables' files until unpin(). */
+  /**
+   * Keeps the memtables' memory and the tables' files until unpin(). Flushed memtables are read only
+   * before a lookup waits, so their memory may be reused.
+   */
   pin(): void {
-    for (const memtable of this.#inMemory) memtable.hold();
+    for (const memtable of this.#memtables) memtable.hold();
     this.tables.pin();
   }
 
   unpin(): void {
-    for (const memtable of this.#inMemory) memtable.release();
+    for (const memtable of this.#memtables) memtable.release();
     this.tables.unpin();
   }
 

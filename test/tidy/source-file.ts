@@ -67,7 +67,7 @@ export function isTest(path: string): boolean {
 
 /** Whether the file is a test, a contract suite, or exists only for them: `test-store.ts`. */
 export function isTestMaterial(path: string): boolean {
-  return /\.(test|contract)\.ts$|\/(test|memory)-[^/]+\.ts$/.test(path);
+  return /\.(test|contract)\.ts$|\/test-[^/]+\.ts$/.test(path);
 }
 
 export function lineAt(text: string, offset: number): number {

@@ -12,13 +12,15 @@ import { KeySpan } from '../../storage/engine.ts';
 
 const HEAD_BYTES = 8;
 const FIRST_BYTES = 4096;
-const SPARE_BYTES_MAX = 256 * 1024;
+/** The capacity of all spares together: enough for a few full batches. */
+const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 const SPARES_MAX = 16;
 /** A batch of this size takes no more requests. */
 export const BATCH_BYTES_MAX = 512 * 1024;
 
 /** Used again, because the memory for a few requests costs more than the requests. */
 const spares: BatchItems[] = [];
+let spareBytes = 0;
 
 export class BatchItems {
   #buffer = Buffer.allocUnsafe(FIRST_BYTES);
@@ -27,11 +29,15 @@ export class BatchItems {
 
   /** Empty items. The owner calls release() when nobody reads them any more. */
   static take(): BatchItems {
-    return spares.pop() ?? new BatchItems();
+    const spare = spares.pop();
+    if (spare === undefined) return new BatchItems();
+    spareBytes -= spare.#buffer.length;
+    return spare;
   }
 
   release(): void {
-    if (this.#buffer.length > SPARE_BYTES_MAX || spares.length >= SPARES_MAX) return;
+    if (spareBytes + this.#buffer.length > SPARE_BYTES_MAX || spares.length >= SPARES_MAX) return;
+    spareBytes += this.#buffer.length;
     this.#length = 0;
     this.#count = 0;
     spares.push(this);

@@ -72,6 +72,8 @@ const GROWTH_FACTOR = 4;
 const PREALLOCATED_BYTES_MAX = 16 * 1024 * 1024;
 /** Enough for a quiet node. On a busy node the buffer grows once and is then reused. */
 const BATCH_BYTES_INITIAL = 64 * 1024;
+/** With large values several batches wait at a time, and their buffers would become old garbage. */
+const SPARE_WRITERS_MAX = 6;
 const DONE = Promise.resolve();
 
 export class CommitLog {
@@ -330,7 +332,7 @@ export class CommitLog {
 
   #recycleWriter(writer: ByteWriter): void {
     const isUsual = writer.length <= 2 * this.#options.batchBytesTarget;
-    if (isUsual && this.#spareWriters.length < 2) this.#spareWriters.push(writer);
+    if (isUsual && this.#spareWriters.length < SPARE_WRITERS_MAX) this.#spareWriters.push(writer);
   }
 
   #waitForSpace(cause: unknown): void {

@@ -111,9 +111,12 @@ export class MemtableStack implements ChangeTarget {
     return this.newestFirst().reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   }
 
-  /** Memory that the memtables take when all of them are in use. */
+  /**
+   * Memory that the memtables take when all of them are in use. It exceeds the plan if small and
+   * large values have touched different pages, or if readers hold old memtables.
+   */
   get reservedBytes(): number {
-    return this.#bytesMax * (this.#sealedMax + 1);
+    return Math.max(this.#bytesMax * (this.#sealedMax + 1), this.#memory.touchedBytes);
   }
 
   get active(): Memtable {

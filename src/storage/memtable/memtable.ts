@@ -165,6 +165,11 @@ export class Memtable {
   /** Ends all changes to this memtable. */
   seal(): void {
     this.#isSealed = true;
+    const { touched } = this.#piece;
+    const keyBytes = this.#arena.image.keysEnd * 4;
+    touched.keyBytes = Math.max(touched.keyBytes, keyBytes);
+    touched.valueBytes = Math.max(touched.valueBytes, this.#arena.bytes - keyBytes);
+    touched.indexBytes = Math.max(touched.indexBytes, this.#index.bytes);
   }
 
   /** Adds the key if it is absent. */
@@ -189,15 +194,17 @@ export class Memtable {
 }
 
 /**
- * A key takes at least 20 bytes of records and 9 to 18 bytes of the index. So an index as large as
- * the records is enough even for the smallest keys; below this minimum it would have to grow at
- * once.
+ * A key counts at least 40 bytes towards a full memtable and takes 9 to 18 bytes of the index. So an
+ * index half as large as the records is enough even for the smallest keys; below this minimum it
+ * would have to grow at once.
  */
 const INDEX_BYTES_MIN = 8192;
 
 interface MemoryPiece {
   readonly records: SharedArrayBuffer;
   readonly index: SharedArrayBuffer;
+  /** The most that any memtable has used of each region. These pages stay resident. */
+  readonly touched: { keyBytes: number; valueBytes: number; indexBytes: number };
 }
 
 /**
@@ -208,12 +215,24 @@ interface MemoryPiece {
  */
 export class MemtableMemory {
   readonly #recordBytes: number;
-  readonly #sparesMax: number;
+  readonly #piecesMax: number;
+  /** All pieces, in use or spare. */
+  readonly #pieces = new Set<MemoryPiece>();
   readonly #spares: MemoryPiece[] = [];
 
-  constructor(recordBytes: number, sparesMax: number) {
+  constructor(recordBytes: number, piecesMax: number) {
     this.#recordBytes = recordBytes;
-    this.#sparesMax = sparesMax;
+    this.#piecesMax = piecesMax;
+  }
+
+  /** Resident memory of all pieces, as of the last seal. */
+  get touchedBytes(): number {
+    let bytes = 0;
+    for (const { touched } of this.#pieces) {
+      const recordBytes = Math.min(this.#recordBytes, touched.keyBytes + touched.valueBytes);
+      bytes += recordBytes + touched.indexBytes;
+    }
+    return bytes;
   }
 
   /** Returns a piece of memory that is not zeroed. */
@@ -222,15 +241,22 @@ export class MemtableMemory {
   }
 
   giveBack(piece: MemoryPiece): void {
-    if (this.#spares.length < this.#sparesMax) this.#spares.push(piece);
+    // A reader that holds an old memtable makes an extra piece necessary. The first extra piece is
+    // kept, because that happens often and the garbage collector would free it late.
+    if (this.#pieces.size > this.#piecesMax + 1) this.#pieces.delete(piece);
+    else this.#spares.push(piece);
   }
 
   /** The operating system allocates the pages of a new piece only when they are first used. */
   #newPiece(): MemoryPiece {
-    return {
+    const indexBytes = Math.max(INDEX_BYTES_MIN, Math.ceil(this.#recordBytes / 8) * 4);
+    const piece = {
       records: new SharedArrayBuffer(this.#recordBytes),
-      index: new SharedArrayBuffer(Math.max(INDEX_BYTES_MIN, this.#recordBytes)),
+      index: new SharedArrayBuffer(indexBytes),
+      touched: { keyBytes: 0, valueBytes: 0, indexBytes: 0 },
     };
+    this.#pieces.add(piece);
+    return piece;
   }
 }
 

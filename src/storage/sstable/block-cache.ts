@@ -103,7 +103,7 @@ export class BlockCache {
     return table;
   }
 
-  /** Removes all blocks of table `number`. Their space is reused when their segment is compacted. */
+  /** Removes all blocks of table `number`. A compaction of their segment reuses the space. */
   drop(number: number): void {
     const table = this.#tables.get(number);
     if (table === undefined) return;

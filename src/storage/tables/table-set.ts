@@ -60,7 +60,7 @@ export class LiveTable {
 
   covers(key: TableKey): boolean {
     const { firstKey, lastKey } = this.info;
-    return Buffer.compare(firstKey, key) <= 0 && Buffer.compare(key, lastKey) <= 0;
+    return isNotAbove(firstKey, key) && isNotAbove(key, lastKey);
   }
 
   enterSet(): void {
@@ -199,10 +199,19 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
   while (low < high) {
     const middle = (low + high) >>> 1;
     const { firstKey } = (level[middle] as LiveTable).info;
-    if (Buffer.compare(firstKey, key) <= 0) low = middle + 1;
+    if (isNotAbove(firstKey, key)) low = middle + 1;
     else high = middle;
   }
   return level[low - 1];
+}
+
+/** Keys mostly differ in their slot, so this loop ends long before Buffer.compare() has begun. */
+function isNotAbove(one: TableKey, other: TableKey): boolean {
+  const common = Math.min(one.length, other.length);
+  for (let at = 0; at < common; at++) {
+    if (one[at] !== other[at]) return (one[at] as number) < (other[at] as number);
+  }
+  return one.length <= other.length;
 }
 
 function newer(one: FoundEntry, other: FoundEntry): FoundEntry {

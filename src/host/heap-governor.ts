@@ -1,0 +1,161 @@
+// Bounds the garbage of a thread, so that resident memory follows `--memory`. By itself, V8 sizes
+// its heap for the machine and hardly counts buffers, whose bytes are outside the heap:
+//
+//                                       V8 alone     main thread    job thread
+//   young generation                    64 MiB       16 MiB         8 MiB
+//   dead buffers that are still young   64 MiB       12 MiB         4 MiB
+//   old garbage, buffers included       140 MiB      24 MiB         8 MiB
+//
+// malloc keeps most of the memory that was once in use, so these peaks add up. Flags for heap sizes
+// take effect only when a process starts. The governor uses flags that V8 reads while it runs, so it
+// works however the node was started. If a later V8 ignores them, the node only takes more memory.
+
+import { constants, PerformanceObserver } from 'node:perf_hooks';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+const MIB = 1024 * 1024;
+
+/** A check takes 5 µs, a small fraction of the work for so many bytes. */
+const CHECK_BYTES = 256 * 1024;
+/** For garbage that no socket or file accounts for. */
+const CHECK_MS = 100;
+
+/** Half of the young generation. More makes requests no faster. */
+const SEMI_SPACE_BYTES = 8 * MIB;
+/**
+ * V8 starts incremental marking when buffers have grown by this amount since the last full
+ * collection.
+ */
+const MARKING_TRIGGER_BYTES = 64 * MIB;
+/** Marking takes about 25 ms of processor time, and large values can fill the allowance faster. */
+const MARKING_INTERVAL_MS = 150;
+/**
+ * Marking runs on other threads, which a busy machine may starve. At this multiple of the allowance
+ * the main thread stops to finish it.
+ */
+const OVERDUE_FACTOR = 3;
+
+type Collect = (options?: { readonly type: 'minor' }) => void;
+
+interface Policy {
+  /** Growth of buffers after which the young generation is collected. */
+  readonly youngBytes: number;
+  /** Growth of old objects and buffers after which the whole heap is collected. */
+  readonly oldBytes: number;
+  /** Whether requests would wait for a pause of this thread. */
+  readonly servesRequests: boolean;
+}
+
+const MAIN_THREAD: Policy = { youngBytes: 12 * MIB, oldBytes: 24 * MIB, servesRequests: true };
+const JOB_THREAD: Policy = { youngBytes: 4 * MIB, oldBytes: 8 * MIB, servesRequests: false };
+
+let governor: HeapGovernor | undefined;
+let uncheckedBytes = 0;
+
+/** Call this once on the main thread of a node, before it starts other threads. */
+export function governMainHeap(): void {
+  // The heap is small, and V8 would leave it so little room that it marked ten times a second.
+  setFlagsFromString('--heap-growing-percent=300');
+  // For threads that start later: their young generation cannot grow while this one must not.
+  setFlagsFromString('--min-semi-space-size=4');
+  // Buffers are freed by the collection itself, so that their size is exact after it.
+  setFlagsFromString('--no-concurrent-array-buffer-sweeping');
+  setFlagsFromString('--expose-gc');
+  governor ??= new HeapGovernor(MAIN_THREAD);
+}
+
+/** Call this once on the thread of background jobs. It has no effect without governMainHeap(). */
+export function governJobHeap(): void {
+  if ('gc' in globalThis) governor ??= new HeapGovernor(JOB_THREAD);
+}
+
+/**
+ * Reports bytes that pass through a socket or a file, which is where buffers come from. A timer
+ * would not do, because one iteration of the event loop can allocate a hundred megabytes.
+ */
+export function noteTraffic(bytes: number): void {
+  uncheckedBytes += bytes;
+  if (uncheckedBytes < CHECK_BYTES) return;
+  uncheckedBytes = 0;
+  governor?.check();
+}
+
+class HeapGovernor {
+  readonly #policy: Policy;
+  readonly #collect = runInNewContext('gc') as Collect;
+  // V8 also collects by itself, so these are the lowest sizes that were seen since a collection.
+  /** Bytes of buffers that survived the last collection. */
+  #survivingBytes = Number.POSITIVE_INFINITY;
+  /** Bytes of buffers and old objects that survived the last full collection. */
+  #liveBytes = Number.POSITIVE_INFINITY;
+  #nextMarkingMs = 0;
+  #mayYoungGrow = true;
+
+  constructor(policy: Policy) {
+    this.#policy = policy;
+    setInterval(() => this.check(), CHECK_MS).unref();
+    new PerformanceObserver((list) => {
+      if (list.getEntries().some(isFullCollection)) this.#liveBytes = Number.POSITIVE_INFINITY;
+    }).observe({ entryTypes: ['gc'] });
+  }
+
+  check(): void {
+    const { youngBytes, oldBytes, servesRequests } = this.#policy;
+    const bufferBytes = getHeapStatistics().external_memory;
+    const heap = measureHeap();
+    if (servesRequests) this.#limitYoungGeneration(heap.semiSpaceBytes);
+    this.#survivingBytes = Math.min(this.#survivingBytes, bufferBytes);
+    const retainedBytes = this.#survivingBytes + heap.oldBytes;
+    this.#liveBytes = Math.min(this.#liveBytes, retainedBytes);
+    if (bufferBytes - this.#survivingBytes > youngBytes) {
+      this.#collect({ type: 'minor' });
+      this.#survivingBytes = getHeapStatistics().external_memory;
+      return;
+    }
+    // A heap with many connections or subscriptions takes longer to mark, so it gets more room.
+    const fill = (retainedBytes - this.#liveBytes) / Math.max(oldBytes, heap.oldBytes / 3);
+    if (fill > (servesRequests ? OVERDUE_FACTOR : 1)) this.#collectAll();
+    else if (fill > 1) this.#startMarking();
+  }
+
+  #limitYoungGeneration(semiSpaceBytes: number): void {
+    // The size is a power of two, less the headers of its pages.
+    const mayGrow = semiSpaceBytes < 0.75 * SEMI_SPACE_BYTES;
+    if (mayGrow === this.#mayYoungGrow) return;
+    this.#mayYoungGrow = mayGrow;
+    setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);
+  }
+
+  #collectAll(): void {
+    this.#collect();
+    this.#liveBytes = Number.POSITIVE_INFINITY;
+  }
+
+  /**
+   * Node.js has no call that starts incremental marking, and gc() would stop all requests for the
+   * whole of it. A large buffer starts it; its pages are never touched, so they take no memory.
+   */
+  #startMarking(): void {
+    const nowMs = performance.now();
+    if (nowMs < this.#nextMarkingMs) return;
+    this.#nextMarkingMs = nowMs + MARKING_INTERVAL_MS;
+    Buffer.allocUnsafeSlow(MARKING_TRIGGER_BYTES);
+  }
+}
+
+function isFullCollection(entry: object): boolean {
+  const { detail } = entry as { readonly detail?: { readonly kind?: number } };
+  return detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
+}
+
+function measureHeap(): { readonly semiSpaceBytes: number; readonly oldBytes: number } {
+  let semiSpaceBytes = 0;
+  let oldBytes = 0;
+  for (const space of getHeapSpaceStatistics()) {
+    const { space_name: name, space_used_size: used, space_available_size: available } = space;
+    if (name === 'new_space') semiSpaceBytes = used + available;
+    else if (name !== 'new_large_object_space') oldBytes += used;
+  }
+  return { semiSpaceBytes, oldBytes };
+}
