@@ -153,6 +153,8 @@ export interface Snapshot extends Reader {
 export type SpaceUse = 'data' | 'upkeep' | 'drop';
 
 export interface Engine extends Reader {
+  /** Is told of each change of write() and put(). The view is valid during the call. */
+  onChange: ((change: ChangeView) => void) | undefined;
   /**
    * Looks a key up without copying. If the answer is `found`, then `found` tells where the value
    * lies, until the next call of the engine. The bytes are the engine's: never change them.

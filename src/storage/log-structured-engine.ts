@@ -83,6 +83,7 @@ const LEVEL0_TABLES_LATE = 8;
 const FREEING_FLUSH_MS = 2_000;
 
 export class LogStructuredEngine implements Engine {
+  onChange: Engine['onChange'];
   readonly #host: EngineHost;
   readonly #recovered: RecoveredParts;
   readonly #limits: EngineLimits;
@@ -199,6 +200,7 @@ export class LogStructuredEngine implements Engine {
     this.#memtables.noteTime(time);
     for (const change of changes) {
       this.#memtables.apply(this.#change.of(change), written.sequence);
+      this.onChange?.(this.#change);
     }
     if (use !== 'data' && this.#recovered.space.isLow) this.#flushSoon();
     return delayMs === 0 ? written : this.#delayed(written, delayMs);
@@ -209,6 +211,7 @@ export class LogStructuredEngine implements Engine {
     const sequence = this.#log.appendOne(change, time);
     this.#memtables.noteTime(time);
     this.#memtables.apply(change, sequence);
+    this.onChange?.(change);
     return sequence;
   }
 
