@@ -1,3 +1,6 @@
+// Finds the replicas of a key, the nodes that may coordinate a request for it, and the quorum that
+// the request needs. All of it follows from this node's view of the cluster, without I/O.
+
 import { slotOf } from '../ring/slot.ts';
 import type { ReplicationContext } from './context.ts';
 import { countAlive, type LocatedKey } from './located-key.ts';
