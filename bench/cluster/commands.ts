@@ -1,6 +1,6 @@
 // Single commands on new clusters of different sizes, beside Valkey. The data fits in memory.
 
-import type { Workload } from '../load/request.ts';
+import { take, type Workload } from '../load/request.ts';
 import { uniform } from '../workloads/distributions.ts';
 import { MixedCommands } from '../workloads/mixed-commands.ts';
 import type { Records } from '../workloads/records.ts';
@@ -57,7 +57,11 @@ export const commands: ClusterBenchmark = {
     const names = run.options.subset('only', NAMES);
     const loaded = [];
     for (const system of await run.startSystems()) {
-      loaded.push({ system, records: await run.loadRecords(system) });
+      const records = await run.loadRecords(system);
+      // Loading has warmed up the JIT compiler for writes; this does the same for reads.
+      const workload = take(records.count, uniformReads(records));
+      await run.prepare('reading the keys', { system, workload }, { pipeline: 16 });
+      loaded.push({ system, records });
     }
     const results = new Map<string, Measurement[]>();
     for (const { label, pipeline, workload } of names.map((name): Load => LOADS[name])) {
