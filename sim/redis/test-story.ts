@@ -9,7 +9,7 @@ export class Story {
   readonly world: SimWorld;
   readonly cluster: RedisCluster;
 
-  private constructor(cluster: RedisCluster) {
+  protected constructor(cluster: RedisCluster) {
     this.world = cluster.world;
     this.cluster = cluster;
   }

@@ -42,6 +42,7 @@ export const ERROR_CODES = [
   'LOGIN_REFUSED',
   'NOT_PERMITTED',
   'CONFIRMATION_REQUIRED',
+  'OUT_OF_MEMORY',
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];

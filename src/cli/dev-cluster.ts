@@ -41,6 +41,8 @@ export interface DevOptions {
   readonly config: string | undefined;
   /** Value of --scale for each node, if their number follows the traffic. */
   readonly scale: string | undefined;
+  /** Values of --maxmemory and its related flags, by the name of the flag. */
+  readonly sizeLimit?: Readonly<Record<string, string | undefined>>;
 }
 
 interface Started {
@@ -245,13 +247,16 @@ export async function checkSettings(found: FoundNodes, options: DevOptions): Pro
 function startFlags(
   { name, directory }: DevNode,
   membership: readonly string[],
-  { config, memory, scale }: DevOptions,
+  { config, memory, scale, sizeLimit = {} }: DevOptions,
 ): string[] {
   return [
     ...['--node-id', name, '--data', directory, '--cluster-name', DEV_NAME, ...membership],
     ...(memory === undefined ? [] : ['--memory', memory]),
     ...(config === undefined ? [] : ['--config', config]),
     ...(scale === undefined ? [] : ['--scale', scale]),
+    ...Object.entries(sizeLimit).flatMap(([name, value]) =>
+      value === undefined ? [] : [`--${name}`, value],
+    ),
   ];
 }
 

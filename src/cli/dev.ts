@@ -42,6 +42,9 @@ Next: kvorum put greeting hello, then kvorum get greeting --url redis://127.0.0.
 interface DevFlags extends Omit<DevLayoutOptions, 'nodes'> {
   readonly nodes?: string;
   readonly memory?: string;
+  readonly maxmemory?: string;
+  readonly maxmemoryPolicy?: string;
+  readonly maxmemorySamples?: string;
   readonly config?: string;
   readonly scale?: string;
   readonly fresh?: boolean;
@@ -75,6 +78,9 @@ export function defineDev(command: Command): void {
       '--memory <size>',
       'of each node, for memtables and cached blocks (an eighth of what there is, up to 1gb)',
     )
+    .option('--maxmemory <size>', 'size limit of the keys, in the whole cluster (none)')
+    .option('--maxmemory-policy <policy>', 'which keys are evicted at that limit (noeviction)')
+    .option('--maxmemory-samples <number>', 'keys examined for each evicted key (5)')
     .option('--scale <range>', 'let the number of nodes follow the traffic: 3..6')
     .option('--fresh', 'erase that data first')
     .option('--verbose', 'show everything that the nodes log')
@@ -89,6 +95,11 @@ export function defineDev(command: Command): void {
         isVerbose: flags.verbose === true,
         config: flags.config,
         scale: flags.scale,
+        sizeLimit: {
+          maxmemory: flags.maxmemory,
+          'maxmemory-policy': flags.maxmemoryPolicy,
+          'maxmemory-samples': flags.maxmemorySamples,
+        },
       };
       const clusterIdOf = (listed: readonly DevNode[]) => {
         return checkSettings({ ...NONE, nodes: listed }, { ...settings, memory });

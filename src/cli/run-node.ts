@@ -167,11 +167,11 @@ class NodeProcess {
       const pace = { antiEntropyMs, moveBytesPerSecond, relieveAfterMs, scaling };
       const { servers } = this.#store;
       const onUsers = (users: readonly UserRecord[]) => access.follow(users);
-      const { isListed, join, member } = this.#config;
+      const { isListed, join, member, sizeLimit } = this.#config;
       const { clientAddress, httpAddress, peerAddress } = member;
       const isTold = isListed || join.length > 0;
       const addresses = isTold ? { clientAddress, httpAddress, peerAddress } : undefined;
-      const parts = { topology: placed, self, addresses, peerBind, storage, gossip };
+      const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
       const onRejoin = this.#rejoinDue.resolve;
       const options = { ...parts, clusterUuid, servers, onUsers, onRejoin, ...pace };
       const node = await startNode({ ...this.#host, disk }, options);

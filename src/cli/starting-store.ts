@@ -16,6 +16,7 @@ import {
   HEALTHY,
   type ListRequest,
   type MemberStatus,
+  NO_LIMITS,
   NO_PLAIN_REQUESTS,
   type Store,
   type TransactionRequest,
@@ -60,6 +61,10 @@ export class StartingStore implements Store {
 
   get gate(): Gate {
     return this.node?.gate ?? OPEN_GATE;
+  }
+
+  get limits(): Store['limits'] {
+    return this.node?.limits ?? NO_LIMITS;
   }
 
   get libraries() {

@@ -3,6 +3,7 @@
 import type { UserRecord } from '../access/user.ts';
 import type { Address, ClusterUuid, NodeId } from '../base/ids.ts';
 import type { GossipPresetName } from '../membership/gossip-preset.ts';
+import type { SizeLimit } from '../replication/protocol/size-limit.ts';
 import type { HintLimits } from '../replication/replica/hint-book.ts';
 import type { EngineOptions } from '../storage/open-engine.ts';
 import type { Addresses, PlacedTopology } from '../topology/topology.ts';
@@ -40,6 +41,8 @@ export interface NodeOptions {
   readonly relieveAfterMs?: number | undefined;
   /** Lets the number of nodes follow the traffic. */
   readonly scaling?: ScalingOptions | undefined;
+  /** The configured `maxmemory` with its policy; by default there is no limit. */
+  readonly sizeLimit?: SizeLimit | undefined;
   /** Through it the Redis server of this node asks those of others. */
   readonly servers?: ServerLink;
   /** Called with the users that the cluster has decided, at the start and after each change. */

@@ -25,6 +25,8 @@ import { TurnBatches } from '../replication/batch/turn-batches.ts';
 import type { ReplicaContext, ReplicationContext } from '../replication/context.ts';
 import { Coordinator } from '../replication/coordinator.ts';
 import { DamageHealer } from '../replication/damage-healer.ts';
+import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
+import { SizeLimits } from '../replication/eviction/size-limits.ts';
 import { explainKey } from '../replication/explain.ts';
 import { HintDelivery } from '../replication/hint-delivery.ts';
 import { countKeys, keyFigures, listKeys } from '../replication/key-listing.ts';
@@ -76,7 +78,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from './store.ts';
-import { baseContext, followedTopology, loadContext } from './stored-state.ts';
+import { baseContext, followedTopology, loadContext, loadLimitSettings } from './stored-state.ts';
 import { TopologyFollower } from './topology-follower.ts';
 
 export type { NodeOptions };
@@ -111,7 +113,8 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const context = baseContext(host, map, engine, requestMs);
     const loaded = await loadContext(context, options.hintLimits);
     const identity = await ClusterIdentity.load(host, map, known);
-    const node = new Node(host, options, { map, identity, loaded });
+    const settings = await loadLimitSettings(host, options.sizeLimit);
+    const node = new Node(host, options, { map, identity, loaded, settings });
     await node.open(options.peerBind);
     return node;
   } catch (error) {
@@ -124,6 +127,7 @@ interface LoadedState {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
   readonly loaded: ReplicaContext;
+  readonly settings: LimitSettings;
 }
 
 export class Node implements Store {
@@ -133,6 +137,7 @@ export class Node implements Store {
   readonly members: MemberChanges;
   readonly plain: TurnBatches;
   readonly backup: Backup;
+  readonly limits: SizeLimits;
   readonly servers: ServerLink;
   /** Has the cluster decide what its next topology is. */
   readonly decrees: Proposer;
@@ -158,7 +163,7 @@ export class Node implements Store {
   readonly #onUsers: NodeOptions['onUsers'];
 
   /** Each part gets only parts that are complete. Nothing runs before open(). */
-  constructor(host: Host, options: NodeOptions, { map, identity, loaded }: LoadedState) {
+  constructor(host: Host, options: NodeOptions, { map, identity, loaded, settings }: LoadedState) {
     const { clock, engine, log, random, requestMs } = loaded;
     this.#host = host;
     this.#map = map;
@@ -197,11 +202,16 @@ export class Node implements Store {
     });
     this.servers = options.servers ?? new ServerLink();
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
+    this.limits = new SizeLimits(context, {
+      ...{ coordinator: this.#coordinator, settings },
+      onEvicted: (keyspace, key) => this.servers.onEvicted?.(keyspace, key),
+    });
     const voter = new Acceptor(engine, random, this.#follower);
     const reservations = new StopReservations({ map, clock, random, peers });
     this.#responder = new Responder(context, {
       reservations,
       servers: this.servers,
+      limits: this.limits,
       coordinator: this.#coordinator,
       led: this.plain.led,
       ...{ comparison, rounds: this.#rounds },
@@ -250,6 +260,7 @@ export class Node implements Store {
     this.#onUsers?.(this.topology.users);
     log.info('node started', { incarnation: this.#context.engine.identity.incarnation });
     this.#gossip.start();
+    this.limits.start();
     this.#follower.start();
     this.#control.start();
     this.#delivery.start();
@@ -261,6 +272,7 @@ export class Node implements Store {
   /** Requests of clients of this node must be over. */
   async close(): Promise<void> {
     this.#gossip.leave();
+    const limitsClosed = this.limits.close();
     this.#follower.close();
     await this.#control.close();
     this.#delivery.close();
@@ -270,7 +282,7 @@ export class Node implements Store {
     this.#context.expiring.close();
     if (this.#map.members.length > 1) await this.#answerForwarded();
     await this.#peers.close();
-    await this.#identity.close();
+    await Promise.all([this.#identity.close(), limitsClosed]);
     await this.#context.engine.close();
   }
 

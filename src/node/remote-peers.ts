@@ -610,6 +610,7 @@ const TO_ALL: ReadonlySet<Request['kind']> = new Set([
   ...(['exchange-topology', 'prepare', 'accept', 'read-birth', 'ask-server'] as const),
   'read-clock',
   'reserve-stop',
+  'exchange-usage',
 ]);
 
 const COORDINATED: ReadonlySet<Request['kind']> = new Set([

@@ -23,6 +23,8 @@ interface NodeParts {
 }
 
 export class ServerLink {
+  /** Is told of each key that this node evicts. */
+  onEvicted: TellEnded | undefined;
   #others: NodeParts | undefined;
   #tellEnded: TellEnded | undefined;
   #tellExpiredCopy: TellExpiredCopy | undefined;

@@ -4,6 +4,7 @@
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { Gate } from '../replication/admission.ts';
+import type { Limits } from '../replication/eviction/size-limits.ts';
 import type { KeyFigures } from '../replication/key-listing.ts';
 import type { Keyspace } from '../replication/protocol/keyspace.ts';
 import type {
@@ -23,6 +24,7 @@ import type { ClusterInfo } from './status.ts';
 
 export { decodeContext, encodeContext } from '../causality/context.ts';
 export type { Dot } from '../causality/dot.ts';
+export { millisOf } from '../causality/hybrid-clock.ts';
 export { descends, type VersionVector } from '../causality/version-vector.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
 export type { Gate } from '../replication/admission.ts';
@@ -32,6 +34,7 @@ export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/backup/resto
 export { readPart, type SlotPart, writePart } from '../replication/backup/slot-part.ts';
 export { BatchedRequests } from '../replication/batch/batched-requests.ts';
 export { type Edit, type EditAnswer, edited, refusalOf } from '../replication/edit/edit.ts';
+export { type LimitStatus, NO_LIMITS, OUT_OF_MEMORY } from '../replication/eviction/size-limits.ts';
 export type { KeyFigures } from '../replication/key-listing.ts';
 export {
   isPlainDatabase,
@@ -75,6 +78,14 @@ export type {
   WriteRequest,
 } from '../replication/protocol/request.ts';
 export { NO_PLAIN_REQUESTS, PlainValue } from '../replication/protocol/request.ts';
+export {
+  EVICTION_POLICIES,
+  type EvictionPolicy,
+  parseRedisSize,
+  SAMPLES_MAX,
+  type SizeLimit,
+} from '../replication/protocol/size-limit.ts';
+export type { KeyAccesses } from '../replication/protocol/usage-messages.ts';
 export { mayMissWrites } from '../replication/read/read-coverage.ts';
 export { decide } from '../replication/replica/change.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
@@ -128,6 +139,8 @@ export interface Store {
   readonly libraries: readonly string[];
   /** Changes them on all nodes. Rejects with what `change` throws. */
   changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome>;
+  /** `maxmemory` and the size limits of single keyspaces. */
+  readonly limits: Limits;
   /** The Redis servers of the other nodes, for publish and subscribe. */
   readonly servers: ServerLink;
   /** Lists live keys in the order of slots; see KeyPage. */

@@ -5,12 +5,15 @@ import { KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import type { Host } from '../host/host.ts';
 import type { BaseContext, ReplicaContext } from '../replication/context.ts';
+import { LimitSettings } from '../replication/eviction/limit-settings.ts';
+import { NO_SIZE_LIMIT } from '../replication/protocol/size-limit.ts';
 import { HintBook, type HintLimits } from '../replication/replica/hint-book.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
 import { PURGE_KEYSPACE } from '../replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../replication/replica/rebuild-state.ts';
 import { loadPurgeState } from '../replication/tombstone-gc/tombstone-collector.ts';
 import type { Engine } from '../storage/engine.ts';
+import { readLimitFile, writeLimitFile } from '../storage/open-engine.ts';
 import { copiesOf, refuseOtherCopies } from '../topology/keyspace-copies.ts';
 import { PlacedTopology } from '../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
@@ -60,6 +63,15 @@ export async function loadContext(
   forgetUnreadableTerms(context, rebuild, unreadable);
   const actor = new OwnActor(engine, view.nodeNumber(view.self), rebuild);
   return { ...context, ...purging, hints, rebuild, actor };
+}
+
+/** Rejects with CORRUPTION or NEWER_FORMAT. */
+export async function loadLimitSettings(
+  { disk }: Host,
+  configured = NO_SIZE_LIMIT,
+): Promise<LimitSettings> {
+  const saved = await readLimitFile(disk);
+  return new LimitSettings(configured, { saved, save: (content) => writeLimitFile(disk, content) });
 }
 
 /** Where a promise of this node is unreadable, it has no vote before it was rebuilt. */

@@ -32,6 +32,7 @@ import type {
   WatermarksRequest,
 } from './protocol/messages.ts';
 import type { GetOutcome, PlainRequests, WriteOutcome } from './protocol/request.ts';
+import type { UsageRequest } from './protocol/usage-messages.ts';
 import type { Merged } from './replica/replica.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
 import type { RoundMember } from './tombstone-gc/purge-round.ts';
@@ -47,6 +48,7 @@ export interface Services {
   readonly voter: DecreeVoter;
   readonly topologies: Topologies;
   readonly reservations: { answer(request: ReservationRequest): Reply };
+  readonly limits: { answer(request: UsageRequest, asker: number): MaybePromise<Reply> };
   readonly servers: { answer(question: Buffer): Buffer };
 }
 
@@ -146,6 +148,8 @@ export class Responder {
         return admission.run('comparison', 0, () => copiesFor(this.#context, request));
       case 'exchange-topology':
         return topologies.exchange(request);
+      case 'exchange-usage':
+        return this.#services.limits.answer(request, asker);
       case 'reserve-stop':
         return this.#services.reservations.answer(request);
       case 'ask-server':

@@ -19,6 +19,7 @@ import {
   renewIdentity,
   type StoredIdentity,
 } from './identity-file.ts';
+import { LIMIT_NAME } from './limit-file.ts';
 import { segmentNumberOf } from './log/log-format.ts';
 import { type LogExpectation, type RecoveredLog, recoverLog } from './log/log-recovery.ts';
 import { UNFINISHED_NAME } from './log/log-segment.ts';
@@ -35,8 +36,9 @@ import { expectationOf, fileNumberOf, recoverTables, tidyTables } from './tables
 import { newNameOf } from './whole-file.ts';
 
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './cluster-file.ts';
-/** For those who must know whose directory it is, or where its nodes are, before they open it. */
 export { readIdentity, writeIdentity } from './identity-file.ts';
+/** For those who must know whose directory it is, or where its nodes are, before they open it. */
+export { readLimitFile, writeLimitFile } from './limit-file.ts';
 
 const MIB = 1024 * 1024;
 
@@ -194,7 +196,8 @@ function isData(name: string): boolean {
 
 /** Whether a node writes a file of this name into its data directory. */
 export function isNodeFile(name: string): boolean {
-  return isEngineFile(name) || name === CLUSTER_NAME || name === newNameOf(CLUSTER_NAME);
+  const isOwn = [CLUSTER_NAME, LIMIT_NAME].some((own) => name === own || name === newNameOf(own));
+  return isEngineFile(name) || isOwn;
 }
 
 /** Whether the storage engine writes a file of this name. */

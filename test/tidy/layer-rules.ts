@@ -99,6 +99,7 @@ export const LAYERS: readonly Layer[] = [
       'src/client/',
       'src/merge/', // the functions that a configuration may name, tried before a node starts
       'src/replication/protocol/keyspace.ts', // the presets that a configuration may name
+      'src/replication/protocol/size-limit.ts', // the eviction policies that it may name
       'src/ring/slot.ts', // append-only files delete keys by slot
       'src/storage/open-engine.ts', // what the thread of background jobs loads
       'src/storage/whole-file.ts', // the users of the settings, kept in the data directory

@@ -102,8 +102,19 @@ test('what cannot be read as one thing is refused with line, cause and cure', as
     ['[[members]]\nname = "a"\nlisten = "a"', /:3: .* "a" is not an address/],
     ['# none\nmemory = "2g"', /memory in .*:2 is "2g", not a size\nWrite 2gb/],
     ['[node]\nmemory = "1gb"', /unknown key "node" in .*:1\n.*leave the line \[node\] out/],
-    ['maxmemory = "1gb"', /:1\nmaxmemory is a setting of Redis\. .* evicts no keys/],
-    ['Max_Memory = "1gb"', /:1\nmaxmemory is a setting of Redis/],
+    ['maxmemory = "much"', /maxmemory in .*:1 is "much", not a size/],
+    ['maxmemory-policy = "allkeys-lur"', /:1 cannot be "allkeys-lur"\nDid you mean allkeys-lru/],
+    ['maxmemory-samples = 0', /:1 cannot be "0"\nGive a whole number from 1 to 64/],
+    [
+      '[[keyspaces]]\nnumber = 2\nname = "a"\nmaxmemory-policy = "allkeys-lru"',
+      /:4: keyspace "a" has maxmemory-policy but no maxmemory/,
+    ],
+    [
+      '[[keyspaces]]\nnumber = 2\nname = "a"\nconsistency = "linearizable"\nmaxmemory = "1g"\n' +
+        'maxmemory-policy = "volatile-ttl"',
+      /:6: .*\n.*an evicted lock would have two owners/,
+    ],
+    ['Cluster_Enabled = "yes"', /:1\ncluster-enabled is a setting of Redis/],
     ['cluster-enabled = "yes"', /:1\n.*Every node speaks Redis Cluster/],
     ['port = 7001', /unknown key "port" in .*:1\nDid you mean listen\?/],
     ['appendonly = "yes"', /unknown key "appendonly" in .*:1\nkvorum start --help lists all/],

@@ -15,6 +15,7 @@ import {
   PRESETS,
   type Preset,
 } from '../../replication/protocol/keyspace.ts';
+import { EVICTION_POLICIES, type EvictionPolicy } from '../../replication/protocol/size-limit.ts';
 import { NODE_SETTINGS, type SettingName } from './node-setting.ts';
 
 const Text = Type.String({ minLength: 1 });
@@ -59,6 +60,9 @@ const KeyspaceSchema = Type.Object(
     'siblings-warned': Type.Optional(Count),
     'siblings-max': Type.Optional(Count),
     'object-max': Type.Optional(Text),
+    maxmemory: Type.Optional(Type.Union([Type.String(), Type.Number()])),
+    'maxmemory-policy': Type.Optional(Type.Enum([...EVICTION_POLICIES] as EvictionPolicy[])),
+    'maxmemory-samples': Type.Optional(Count),
   },
   { additionalProperties: false },
 );

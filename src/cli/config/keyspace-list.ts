@@ -17,10 +17,12 @@ import {
   PRESETS,
   SIBLINGS_KEYSPACE,
 } from '../../replication/protocol/keyspace.ts';
+import type { SizeLimit } from '../../replication/protocol/size-limit.ts';
 import { allOf, didYouMean, eachOf } from './config-errors.ts';
 import type { ReadConfig } from './config-file.ts';
 import type { KeyspaceTable } from './config-schema.ts';
 import { badOption, byteSize, durationMs } from './node-setting.ts';
+import { parseSizeLimit, SIZE_LIMIT_SETTINGS } from './size-limit-config.ts';
 import { isSameKey } from './text-file.ts';
 
 /** A name begins with a letter, because digits are the number of a keyspace. */
@@ -98,6 +100,7 @@ function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace 
     copies,
     conflicts,
     consistency: _,
+    sizeLimit,
     ...others
   } = allOf({
     name: () => keyspaceName(table.name, where),
@@ -108,6 +111,7 @@ function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace 
       return isNever ? 0 : durationMs(ttl, `${where('ttl')}: ttl`);
     },
     limits: () => limitsOf(table, copiesOf(table, where).n, where),
+    sizeLimit: () => sizeLimitOf(table, where),
     consistency: () => refuseForLinearizable(table, where),
   });
   const isLinearizable = table.consistency === 'linearizable';
@@ -116,6 +120,7 @@ function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace 
     ...copies,
     ...conflicts,
     ...others,
+    ...(sizeLimit && { sizeLimit }),
     isLinearizable,
     isSloppy: !isLinearizable && (table.quorum ?? 'sloppy') === 'sloppy',
     durability: table.durability ?? DEFAULT_KEYSPACE.durability,
@@ -139,6 +144,25 @@ function refuseForLinearizable(table: KeyspaceTable, where: Where): void {
     const why = `${where(key)} has ${key} = "${weaker[key]}" and consistency = "linearizable"`;
     throw badOption(why, `Leave ${key} out: most copies must agree, durably, on every request.`);
   });
+}
+
+/** Undefined if the keyspace has no limit of its own. */
+function sizeLimitOf(table: KeyspaceTable, where: Where): SizeLimit | undefined {
+  const given = SIZE_LIMIT_SETTINGS.filter((key) => table[key] !== undefined);
+  const [first] = given;
+  if (first === undefined) return undefined;
+  if (first !== 'maxmemory') {
+    const fix = 'Add maxmemory = "1gb" to the keyspace; or for the databases, move it to the top.';
+    throw badOption(`${where(first)} has ${first} but no maxmemory`, fix);
+  }
+  const settingOf = (key: (typeof given)[number]) => {
+    return [key, { value: String(table[key]).trim(), from: `${where(key)}: ${key}` }] as const;
+  };
+  const limit = parseSizeLimit(new Map(given.map(settingOf)));
+  if (table.consistency !== 'linearizable' || limit.policy === 'noeviction') return limit;
+  const why = `has maxmemory-policy = "${limit.policy}" and consistency = "linearizable"`;
+  const fix = 'Leave maxmemory-policy out: an evicted lock would have two owners.';
+  throw badOption(`${where('maxmemory-policy')} ${why}`, fix);
 }
 
 function keyspaceName(name: string, where: Where): string {

@@ -523,7 +523,7 @@ test('the period of the check of the disk is a duration, or never', async () => 
 
 test('variables: misspelt ones are refused, those of Kubernetes are not ours', async () => {
   await refused({}, /KVORUM_LISTNE[\s\S]*Did you mean KVORUM_LISTEN\?/, { KVORUM_LISTNE: 'x' });
-  await refused({}, /\nmaxmemory is a setting of Redis/, { KVORUM_MAXMEMORY: '1gb' });
+  await refused({}, /\nappendfsync is a setting of Redis/, { KVORUM_APPENDFSYNC: 'no' });
   await refused({}, /KVORUM_CAPACITY is "x"/, { KVORUM_CAPACITY: 'x' });
   await refused({}, /KVORUM_PORT .*\nDid you mean KVORUM_LISTEN\?/, { KVORUM_PORT: '7001' });
   await refused({}, /KVORUM_USR .*\nDid you mean KVORUM_USER\?/, { KVORUM_USR: 'shop' });

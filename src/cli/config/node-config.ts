@@ -14,6 +14,7 @@ import type { LogLevel } from '../../host/node-log.ts';
 import type { SecurityOptions } from '../../host/security.ts';
 import type { MergeRule } from '../../merge/merge-function.ts';
 import type { NodeOptions } from '../../node/node.ts';
+import type { SizeLimit } from '../../replication/protocol/size-limit.ts';
 import { eventClassesIn } from '../../server/resp/events/event-classes.ts';
 import type { Redirect } from '../../server/resp/server-state.ts';
 import type { ClusterMember, Topology } from '../../topology/topology.ts';
@@ -49,6 +50,7 @@ import {
 } from './node-setting.ts';
 import { type ScalingConfig, scalingFrom } from './scaling-config.ts';
 import { knowsPeers, refuseBlindTls, securityFrom } from './security-config.ts';
+import { parseSizeLimit } from './size-limit-config.ts';
 import { type UserSources, userSources } from './user-sources.ts';
 
 export interface NodeConfig {
@@ -69,6 +71,8 @@ export interface NodeConfig {
   /** Host names, besides those of the members, with which HTTP requests may address this node. */
   readonly httpNames: readonly string[];
   readonly storage: StorageOptions;
+  /** The limit that the Redis databases share, unless CONFIG SET has changed it. */
+  readonly sizeLimit: SizeLimit;
   /** Milliseconds between two comparisons with other replicas. */
   readonly antiEntropyMs: number | undefined;
   readonly moveBytesPerSecond: number | undefined;
@@ -203,6 +207,7 @@ function sharedConfig(configuration: Configuration) {
     peerBind: () => bindAddress(settings.get('peer')),
     httpNames: () => httpNames(settings.get('http-names')),
     storage: () => storageOptions(settings),
+    sizeLimit: () => parseSizeLimit(settings),
     antiEntropyMs: () => antiEntropyMs(settings.get('anti-entropy')),
     moveBytesPerSecond: () => moveRate(settings.get('move-rate')),
     relieveAfterMs: () => {

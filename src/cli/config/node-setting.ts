@@ -10,6 +10,7 @@ import { isIPv4, isIPv6 } from 'node:net';
 import { type Command, Option } from 'commander';
 import { KvorumError } from '../../base/errors.ts';
 import { type Address, asAddress, splitAddress } from '../../base/ids.ts';
+import { EVICTION_POLICIES } from '../../replication/protocol/size-limit.ts';
 import { didYouMean, nearestName } from './config-errors.ts';
 import { adviseOnRedisSetting } from './redis-settings.ts';
 import { isSameKey, misleadingCharacterIn } from './text-file.ts';
@@ -39,6 +40,9 @@ const SETTING_TABLE = [
     '<size>',
     'for memtables and cached blocks (from 384mb to 1gb, by the size of the machine)',
   ],
+  ['maxmemory', '<size>', 'size limit of the keys of the databases, in the whole cluster (none)'],
+  ['maxmemory-policy', '<policy>', 'which keys are evicted at that limit (noeviction)'],
+  ['maxmemory-samples', '<number>', 'keys examined for each evicted key (5)'],
   ['disk-reserve', '<size>', 'free space below which it takes only deletes (5%, at most 2gb)'],
   [
     'scrub-period',
@@ -88,6 +92,7 @@ export const SETTING_CHOICES = {
   redirect: ['auto', 'moved', 'forward'],
   gossip: ['loopback', 'lan', 'wan'],
   tls: ['off', 'optional', 'required'],
+  'maxmemory-policy': EVICTION_POLICIES,
   'log-level': ['error', 'warn', 'info', 'debug', 'silent'],
 } as const satisfies Partial<Record<SettingName, readonly string[]>>;
 

@@ -1,15 +1,9 @@
-// Settings of redis.conf that Kvorum does not have. The nearest name would mislead: `memory` bounds
-// no data, as `maxmemory` does, and `cluster-name` enables nothing. So each gets its own advice.
+// Settings of redis.conf that Kvorum does not have. The nearest name would mislead: `cluster-name`,
+// for example, enables nothing. So each gets its own advice.
 
-const NO_EVICTION =
-  'Kvorum keeps its data on disk and evicts no keys, so no setting bounds the data. ' +
-  'disk-reserve stops writes before the disk is full; memory only sizes caches and write buffers.';
 const NO_REPLICAS = 'Every node holds copies of its own: list the nodes in cluster, or use join.';
 
 const ADVICE: Readonly<Record<string, string>> = {
-  maxmemory: NO_EVICTION,
-  'maxmemory-policy': NO_EVICTION,
-  'maxmemory-samples': NO_EVICTION,
   appendfsync: 'When writes reach the disk is set for each keyspace, by its key durability.',
   save: 'Every write goes to the disk, so there are no snapshots. kvorum backup makes a copy.',
   'cluster-enabled': 'Every node speaks Redis Cluster. Leave it out.',

@@ -7,6 +7,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import { keepLatest, type StoredObject } from '../../causality/siblings.ts';
 import type { MergeRule } from '../../merge/merge-function.ts';
 import { type ConsistencyLevel, majority } from './quorum-requirement.ts';
+import type { SizeLimit } from './size-limit.ts';
 
 /**
  * What happens to concurrent values. `siblings`: all are kept. `latest`: the one with the latest
@@ -56,6 +57,8 @@ export interface Keyspace {
   /** Default time to live in milliseconds; 0: values do not expire. */
   readonly ttlMs: number;
   readonly limits: ObjectLimits;
+  /** A size limit of its own; see also sharesSizeLimit(). */
+  readonly sizeLimit?: SizeLimit | undefined;
 }
 
 /**
@@ -91,6 +94,17 @@ export const DATABASES = 16;
  */
 export function isPlainDatabase({ number, name }: Pick<Keyspace, 'number' | 'name'>): boolean {
   return name === String(number);
+}
+
+/**
+ * Whether `maxmemory` counts and evicts the keys of the keyspace: it does for the databases that
+ * every cluster has. A keyspace that an operator has added is never evicted by surprise.
+ */
+export function sharesSizeLimit(keyspace: Keyspace): boolean {
+  const { number, name, isLinearizable, sizeLimit } = keyspace;
+  if (isLinearizable || sizeLimit !== undefined) return false;
+  const isSiblings = number === SIBLINGS_KEYSPACE.number && name === SIBLINGS_KEYSPACE.name;
+  return number === 0 || isSiblings || isPlainDatabase(keyspace);
 }
 
 export const PRESETS = {

@@ -46,6 +46,12 @@ import {
   writeTermReply,
   writeTermRequest,
 } from './term-messages.ts';
+import {
+  readUsageReply,
+  readUsageRequest,
+  writeUsageReply,
+  writeUsageRequest,
+} from './usage-messages.ts';
 
 const REQUEST_KINDS = [
   'store-copy',
@@ -84,6 +90,7 @@ const REQUEST_KINDS = [
   'lead-many',
   'read-clock',
   'reserve-stop',
+  'exchange-usage',
 ] as const satisfies readonly (Request['kind'] | undefined)[];
 
 const REPLY_KINDS = [
@@ -119,6 +126,7 @@ const REPLY_KINDS = [
   'led-many',
   'clock',
   'reserved',
+  'usage',
 ] as const satisfies readonly Reply['kind'][];
 
 /** The numbers of the kinds that carry batches. */
@@ -230,6 +238,9 @@ export function writeRequest(w: ByteWriter, request: Request): void {
     case 'read-clock':
       writeTermRequest(w, request);
       return;
+    case 'exchange-usage':
+      writeUsageRequest(w, request);
+      return;
     case 'reserve-stop':
       writeReservation(w, request);
       return;
@@ -340,6 +351,8 @@ export function readRequest(r: ByteReader): Request {
     case 'read-terms':
     case 'read-clock':
       return readTermRequest(r, kind);
+    case 'exchange-usage':
+      return readUsageRequest(r);
     case 'reserve-stop':
       return { kind, node: r.u32(), generation: r.varint(), token: r.u32(), forMs: r.varint() };
   }
@@ -432,6 +445,9 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
     case 'clock':
       writeTermReply(w, reply);
       return;
+    case 'usage':
+      writeUsageReply(w, reply);
+      return;
     case 'reserved':
       w.varint(reply.nodes.length);
       for (const node of reply.nodes) w.u32(node);
@@ -507,6 +523,8 @@ export function readReply(r: ByteReader): Reply {
     case 'kept-many':
     case 'clock':
       return readTermReply(r, kind);
+    case 'usage':
+      return readUsageReply(r);
     case 'reserved':
       return { kind, nodes: readMany(r, (each) => each.u32()) };
     case 'refused':

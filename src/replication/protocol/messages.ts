@@ -22,6 +22,7 @@ import type {
   WriteRequest,
 } from './request.ts';
 import type { TermReply, TermRequest } from './term-messages.ts';
+import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export interface SlotAt {
   readonly keyspace: KeyspaceNumber;
@@ -119,6 +120,7 @@ export type Request =
   /** Carry out these plain requests, whose slots you lead (forward-batch.ts). Reply: `led-many`. */
   | (ItemsRequest & Sent & { readonly kind: 'lead-many' })
   | ReservationRequest
+  | UsageRequest
   | TermRequest;
 
 /** Records that a node may stop (node/stop-reservations.ts). Reply: `reserved`. */
@@ -343,6 +345,7 @@ export type Reply =
   | TopologyReply
   | { readonly kind: 'server-says'; readonly answer: Buffer }
   | ReservationReply
+  | UsageReply
   | TermReply
   | Refused;
 

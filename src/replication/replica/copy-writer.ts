@@ -5,11 +5,20 @@
 import { printable } from '../../base/byte-text.ts';
 import { compareDots } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import type { PlainObject } from '../../causality/plain-object.ts';
 import { ACTORS_WARNED } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, type Sibling, type StoredObject } from '../../causality/siblings.ts';
 import { cutOf } from '../../causality/version-vector.ts';
 import type { Log } from '../../host/host.ts';
-import type { Change, Growth, Put, Removal, SpaceUse, Written } from '../../storage/engine.ts';
+import type {
+  Change,
+  Growth,
+  KeySpan,
+  Put,
+  Removal,
+  SpaceUse,
+  Written,
+} from '../../storage/engine.ts';
 import type { ReplicaContext } from '../context.ts';
 import { digestChange, digestOf } from '../protocol/hash-tree.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
@@ -20,7 +29,16 @@ import { deadFrom, isUnder } from './purge-watermarks.ts';
 const NO_CHANGES: readonly Change[] = [];
 export const NO_HINTS: readonly NeededHint[] = [];
 
+/** Is told of each change of a copy, after the engine has taken it (eviction/size-limits.ts). */
+export interface SizeListener {
+  noteObject(at: KeyAt, before: StoredObject, after: StoredObject): void;
+  /** The bytes behind `before` are no longer valid, only its numbers. */
+  notePlain(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void;
+}
+
 export class CopyWriter {
+  /** Undefined while no keyspace has a size limit. */
+  sizes: SizeListener | undefined;
   readonly #context: ReplicaContext;
 
   constructor(context: ReplicaContext) {
@@ -37,6 +55,7 @@ export class CopyWriter {
     if (after.siblings.length === 0 && isUnder(after.context, watermarks.watermarkOf(at))) {
       const removed = this.#write([removalOf(digestSeed, at, before)], time, neededHints);
       expiring.note(at, before, EMPTY_OBJECT);
+      this.sizes?.noteObject(at, before, EMPTY_OBJECT);
       return removed;
     }
     const use = this.#context.dead.isPast(deadFrom(after)) ? 'upkeep' : spaceUseOf(step);
@@ -66,6 +85,7 @@ export class CopyWriter {
     const deadFromMs = deadFrom(after);
     if (deadFromMs !== Number.POSITIVE_INFINITY) dead.note(at, deadFromMs);
     expiring.note(at, before, after);
+    this.sizes?.noteObject(at, before, after);
   }
 
   /** Writes only hints, for a copy that is already stored. */
@@ -78,6 +98,7 @@ export class CopyWriter {
     const removal = removalOf(this.#context.digestSeed, at, object);
     const written = this.#write([removal], time, NO_HINTS, 'drop');
     this.#context.expiring.note(at, object, EMPTY_OBJECT);
+    this.sizes?.noteObject(at, object, EMPTY_OBJECT);
     return written;
   }
 

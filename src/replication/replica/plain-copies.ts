@@ -251,7 +251,7 @@ export class PlainCopies implements FoundCopy {
     change.digestLow = digest.low;
     const sequence = this.#context.engine.put(change, this.#replica.time);
     if (sequence === 0) return 0;
-    this.#replica.noteWritten(key, after);
+    this.#replica.noteWritten(key, before, after);
     if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
     if (dies || (before !== undefined && before.expiresAt !== 0)) {
       this.#context.expiring.note(key, versionOf(before), versionOf(after));

@@ -59,6 +59,7 @@ import {
   NO_HINTS,
   type ObjectCounters,
   ObjectWatch,
+  type SizeListener,
   type Step,
 } from './copy-writer.ts';
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
@@ -201,8 +202,13 @@ export class Replica {
     return this.#turns.isFree(key);
   }
 
+  reportSizesTo(listener: SizeListener | undefined): void {
+    this.#writer.sizes = listener;
+  }
+
   /** Records a write that did not go through this class. */
-  noteWritten(at: KeySpan, written: PlainObject): void {
+  noteWritten(at: KeySpan, before: PlainObject | undefined, written: PlainObject): void {
+    this.#writer.sizes?.notePlain(at, before, written);
     const { dotActor: actor, dotCounter: counter } = written;
     this.hasSeenOrigins ||= written.hasOrigins;
     this.#writtenSlots.note(at);

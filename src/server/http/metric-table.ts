@@ -5,6 +5,7 @@ import { Counter, Gauge, type Metric, Registry } from 'prom-client';
 import { LATENCY_BOUNDS_MS, type NodeMetrics } from '../../node/metrics.ts';
 import { EXTENTS, MEMBER_STATES, type MemberHealth } from '../../node/store.ts';
 import { ENGINE_ROWS } from './engine-metrics.ts';
+import { LIMIT_ROWS } from './limit-metrics.ts';
 import {
   counter,
   gauge,
@@ -399,6 +400,7 @@ const RESP_ROWS: readonly MetricRow[] = [
 ];
 
 export const METRIC_ROWS: readonly MetricRow[] = [
+  ...LIMIT_ROWS,
   ...SECURITY_ROWS,
   ...NODE_ROWS,
   ...PROCESS_ROWS,

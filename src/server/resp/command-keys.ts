@@ -42,6 +42,11 @@ export function isBarrier(command: Command): boolean {
   return BARRIERS.has(command.name);
 }
 
+/** Whether `maxmemory` may delay or refuse the command. Function libraries are no keys. */
+export function addsData({ flags, keys }: Command): boolean {
+  return keys.first !== 0 && flags.includes('denyoom');
+}
+
 /** An entry of the table, which links the entries of a bucket through `nextInBucket`. */
 export interface Link<Self> {
   readonly hash: number;

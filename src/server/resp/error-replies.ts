@@ -6,6 +6,7 @@
 //   outcome                    first word    what clients do
 //   nothing was written        NOREPLICAS    go-redis retries, which is safe
 //   refused by a full disk     MISCONF       no client retries: an operator must act
+//   refused by maxmemory       OOM           no client retries: keys must be deleted first
 //   indeterminate write        ERR           no client retries: the caller must decide
 //   too few answers to a read  CLUSTERDOWN   ioredis, redis-py and go-redis wait, refresh the slot
 //                                            map and retry, which is safe for a read
@@ -21,6 +22,7 @@ const GENERIC = 'ERR';
 const DISK = 'MISCONF Errors writing to the disk.';
 /** ioredis, redis-py and go-redis pause and retry automatically. */
 const BUSY = 'TRYAGAIN The node cannot keep up.';
+const OOM = "OOM command not allowed when used memory > 'maxmemory'.";
 const NOT_SERVED = 'CLUSTERDOWN Hash slot not served.';
 
 const WORDS: Readonly<Record<ErrorCode, string>> = {
@@ -49,6 +51,7 @@ const WORDS: Readonly<Record<ErrorCode, string>> = {
   NO_ANSWER: NOT_SERVED,
   NO_SUCH_KEYSPACE: GENERIC,
   OLDER_FORMAT: GENERIC,
+  OUT_OF_MEMORY: OOM,
   OVERLOADED: BUSY,
   PLACEMENT_IMPOSSIBLE: GENERIC,
   PORT_IN_USE: GENERIC,

@@ -291,13 +291,16 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     const isTimed = isNextTimed(counts);
     const fromMs = isTimed ? clock.monotonicMs() : 0;
     const at = this.#count;
+    const { limits } = store;
     if (isGet) {
       if (!store.plain.get(session.keyspace, key, this)) return false;
     } else {
       // The store may have to read again what it expects, and must not find this value then.
       if (this.#openReads > 0 && this.#hasRequest(key, OPEN + WRITE, OPEN)) return false;
+      if (limits.isOn && !limits.hasRoom(session.keyspace)) return false;
       if (!store.plain.put(session.keyspace, key, value, this)) return false;
     }
+    if (limits.isOn && isGet && !session.isNoTouch) limits.touch(session.keyspace, key);
     this.#chunks[at] = key.bytes;
     this.#keyStarts[at] = key.from;
     this.#keyLengths[at] = key.length;

@@ -13,6 +13,16 @@ export type Caller = 'client' | 'transaction' | 'script';
 
 /** Redis shows these after they have run: SELECT in its new database, EXEC behind its commands. */
 const SHOWN_AFTERWARDS = new Set(['select', 'exec', 'reset']);
+/**
+ * As in Redis, looking at a key is no use of it. A new value has its own time, and the commands of
+ * a script touch their own keys.
+ */
+const NOT_TOUCHING = new Set([
+  ...['set', 'setex', 'psetex', 'mset', 'kv.put'],
+  ...['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'watch', 'del', 'unlink'],
+  ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
+  ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
+]);
 /** The most that one transaction or script keeps for MONITOR until it commits. */
 const HELD_BYTES_MAX = 16 * 1024 * 1024;
 /** Statistics look at no more than so many keys of one command. */
@@ -31,6 +41,7 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
   if (command.keys.first !== 0 && isNextTimed(callsOf(counters, command))) {
     for (const key of sampleKeys(command, call)) diagnostics.hotKeys.note(session.keyspace, key);
   }
+  if (call.store.limits.isOn) touchKeys(command, call);
   const fromMs = clock.monotonicMs();
   /** Without a reply the handler has thrown. */
   const finish = (reply?: Reply) => {
@@ -76,6 +87,14 @@ function showToMonitors(command: Command, call: Call, caller: Caller): void {
   heldBytes.set(store, before + line.length);
   const rest = before + line.length > HELD_BYTES_MAX ? ' "... (more commands)"' : '';
   store.later.push(() => diagnostics.show(line + rest));
+}
+
+/** Records the use of the keys of a command, for eviction. */
+function touchKeys(command: Command, { args, session, store }: Call): void {
+  if (NOT_TOUCHING.has(command.name) || (session.isNoTouch && command.name !== 'touch')) return;
+  for (const key of keysOf(command, args)) {
+    store.limits.touch(session.keyspace, { bytes: key, from: 0, length: key.length });
+  }
 }
 
 export function sampleKeys(command: Command, { args }: Call): readonly Buffer[] {

@@ -148,6 +148,10 @@ class ListeningServer implements RespServer, RespServerInfo {
     const { servers } = options.store;
     this.events = new KeyspaceEvents(this.channels, servers, options.clock);
     this.events.classes = options.notifyKeyspaceEvents ?? '';
+    servers.onEvicted = (keyspace, key) => {
+      this.counters.evictedKeys += 1;
+      this.events.tell('evicted', keyspace, key);
+    };
     this.tracking = new Tracking(options.store, options, (id) => {
       return this.#connections.get(id)?.session;
     });

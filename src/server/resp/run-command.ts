@@ -4,10 +4,12 @@
 // After MULTI it only queues it.
 
 import { type Slot, splitAddress } from '../../base/ids.ts';
+import { OUT_OF_MEMORY } from '../../node/store.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { Call, Command } from './command.ts';
-import { isBarrier, keysOf } from './command-keys.ts';
+import { addsData, isBarrier, keysOf } from './command-keys.ts';
 import { deniedTo } from './denials.ts';
+import { replyOfRefusal } from './error-replies.ts';
 import { isListening } from './pubsub/channels.ts';
 import { runRecorded, sampleKeys } from './recorded-call.ts';
 import { error, isError, type Reply } from './reply.ts';
@@ -39,7 +41,19 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
     return answer;
   }
   const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
+  const { limits } = call.store;
+  if (limits.isOn && addsData(command) && !limits.hasRoom(session.keyspace)) {
+    return runWithRoom(command, call);
+  }
   return runRecorded(command, isTracked ? { ...call, isTracked } : call, 'client');
+}
+
+/** Runs a write when eviction has made room for it, or refuses it. */
+async function runWithRoom(command: Command, call: Call): Promise<Reply> {
+  const refusal = await call.store.limits.awaitRoom(call.session.keyspace);
+  if (refusal === undefined) return await runRecorded(command, call, 'client');
+  callsOf(call.server.counters, command).rejected += 1;
+  return replyOfRefusal(refusal);
 }
 
 /** An error or QUEUED; undefined if the command is to run. */
@@ -75,7 +89,8 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
     refusedSelect(command, call.session) ??
     refusedInTransaction(command) ??
     tooLong(command, call, keys) ??
-    maybeMoved(call, keys);
+    maybeMoved(call, keys) ??
+    refusedForMemory(command, call);
   if (refused === undefined) return transaction.queue(command, call.args);
   transaction.isBroken = true;
   return refused;
@@ -85,6 +100,11 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
 export function needsRealStore(command: Command): boolean {
   const { name } = command;
   return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
+}
+
+function refusedForMemory(command: Command, { session, store }: Call): Reply | undefined {
+  const isRefused = addsData(command) && store.limits.isFull(session.keyspace);
+  return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
 }
 
 function refusedInTransaction(command: Command): Reply | undefined {

@@ -190,6 +190,7 @@ export interface RespCounters {
   errorReplies: number;
   keyspaceHits: number;
   keyspaceMisses: number;
+  evictedKeys: number;
   bytesIn: number;
   bytesOut: number;
   moved: number;
@@ -229,6 +230,7 @@ export function freshCounters(): RespCounters {
     errorReplies: 0,
     keyspaceHits: 0,
     keyspaceMisses: 0,
+    evictedKeys: 0,
     bytesIn: 0,
     bytesOut: 0,
     moved: 0,

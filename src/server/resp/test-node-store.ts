@@ -14,7 +14,9 @@ import {
   type GetOutcome,
   type GetRequest,
   type ListRequest,
+  NO_LIMITS,
   NO_PLAIN_REQUESTS,
+  type Store,
   type TransactionRequest,
   type WriteOutcome,
   type WriteRequest,
@@ -54,6 +56,11 @@ export class NodeStore extends StartingStore {
   /** Nothing would run the world for batched requests. They are tested in sim/. */
   override get plain() {
     return NO_PLAIN_REQUESTS;
+  }
+
+  /** Nothing would run the world for eviction either, so a change is only stored. */
+  override get limits(): Store['limits'] {
+    return { ...NO_LIMITS, change: (change) => this.#run((node) => node.limits.change(change)) };
   }
 
   override async get(request: GetRequest) {

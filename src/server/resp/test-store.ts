@@ -26,6 +26,7 @@ import {
   type ListRequest,
   type LiveValue,
   type MemberStatus,
+  NO_LIMITS,
   NO_PLAIN_REQUESTS,
   type OwnedRange,
   type PlainRequests,
@@ -107,6 +108,7 @@ export class TestStore implements Store, ClusterInfo {
   nextWrites: WriteOutcome[] = [];
   readonly gate = new TestGate();
   readonly servers = new ServerLink();
+  readonly limits = NO_LIMITS;
   libraries: readonly string[] = [];
   /** Whether all nodes are reachable for a flush. */
   isWhole = true;

@@ -180,6 +180,7 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
     const at = addressIn(store, request);
     const r = levelGiven('r', request.query.r);
     const after = contextIn(request.headers, at.keyspace);
+    store.limits.touch(at.keyspace.number, { bytes: at.key, from: 0, length: at.key.length });
     const isPlain = r === undefined && after === undefined;
     const together = isPlain ? togetherIn(store, at).get(at.key) : undefined;
     const keyed = { keyspace: at.keyspace.number, key: at.key };
@@ -311,6 +312,10 @@ async function write(
   const w = levelGiven('w', request.query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
   const { context, condition } = seen;
+  if (change.kind === 'put' && !store.limits.hasRoom(keyed.keyspace)) {
+    const refusal = await store.limits.awaitRoom(keyed.keyspace);
+    if (refusal !== undefined) throw refusal;
+  }
   const isPlain = change.kind === 'put' && change.expiresAt === 'default';
   const isFree = w === undefined && context === undefined && condition === undefined;
   const together = isPlain && isFree ? togetherIn(store, at).put(at.key, change.value) : undefined;

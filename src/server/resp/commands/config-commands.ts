@@ -1,10 +1,16 @@
 // CONFIG: the parameters of Redis that clients and tools ask for, with the values that hold here.
 //
-// Few can be set; they hold on all nodes (shared/shared-settings.ts). Any parameter may be "set" to
-// the value that it has, because many programs state what they rely on:
-// `CONFIG SET maxmemory-policy noeviction`.
+// Few can be set; they hold on all nodes (shared/shared-settings.ts, and for `maxmemory`
+// Store.limits). Any parameter may be "set" to the value that it has, because many programs state
+// what they rely on: `CONFIG SET appendonly yes`.
 
 import { parseClientGlob } from '../../../base/glob.ts';
+import {
+  EVICTION_POLICIES,
+  parseRedisSize,
+  SAMPLES_MAX,
+  type SizeLimit,
+} from '../../../node/store.ts';
 import type { Call, Row } from '../command.ts';
 import { eventClassesIn } from '../events/event-classes.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../reply.ts';
@@ -82,6 +88,7 @@ function lowerCase(bytes: Buffer): Buffer {
 function configParameters({ server, store }: Call): readonly (readonly [string, string])[] {
   const { limits, diagnostics, events, tracking } = server;
   const { slowLog } = diagnostics;
+  const [sizeLimit] = store.limits.statuses();
   return [
     ['appendfsync', 'always'],
     ['appendonly', 'yes'],
@@ -93,8 +100,9 @@ function configParameters({ server, store }: Call): readonly (readonly [string, 
     ['latency-monitor-threshold', '0'],
     ['lua-time-limit', String(SCRIPT_MS_MAX)],
     ['maxclients', String(limits.connectionsMax)],
-    ['maxmemory', '0'],
-    ['maxmemory-policy', 'noeviction'],
+    ['maxmemory', String(sizeLimit.bytes)],
+    ['maxmemory-policy', sizeLimit.policy],
+    ['maxmemory-samples', String(sizeLimit.samples)],
     ['notify-keyspace-events', events.classes],
     ['port', String(server.port)],
     ['proto-max-bulk-len', String(limits.bulkBytesMax)],
@@ -107,6 +115,23 @@ function configParameters({ server, store }: Call): readonly (readonly [string, 
   ];
 }
 
+/** The field of the size limit that a parameter sets, or why its value is refused. */
+function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | string {
+  if (name === 'maxmemory') {
+    const bytes = parseRedisSize(value);
+    return bytes === undefined ? 'argument must be a memory value' : { bytes };
+  }
+  if (name === 'maxmemory-policy') {
+    const policy = EVICTION_POLICIES.find((each) => each === value.toLowerCase());
+    if (policy !== undefined) return { policy };
+    return `argument(s) must be one of the following: ${EVICTION_POLICIES.join(', ')}`;
+  }
+  const samples = integer64(Buffer.from(value));
+  if (samples === undefined) return "argument couldn't be parsed into an integer";
+  if (samples >= 1 && samples <= SAMPLES_MAX) return { samples: Number(samples) };
+  return `argument must be between 1 and ${SAMPLES_MAX} inclusive`;
+}
+
 /** Checks all pairs before it changes anything, as Redis does. */
 async function setParameters(call: Call): Promise<Reply> {
   const words = call.args.slice(2).map((word) => word.toString('latin1'));
@@ -114,6 +139,7 @@ async function setParameters(call: Call): Promise<Reply> {
   const present = new Map(configParameters(call));
   const changes = new Map<string, string>();
   const seen = new Set<string>();
+  let sizeLimit: Partial<SizeLimit> | undefined;
   for (let at = 0; at < words.length; at += 2) {
     const [typed, value] = words.slice(at, at + 2) as [string, string];
     const name = typed.toLowerCase();
@@ -141,10 +167,15 @@ async function setParameters(call: Call): Promise<Reply> {
         return failed(`argument must be between ${least} and ${INT64_MAX} inclusive`);
       }
       changes.set(name, String(number));
+    } else if (name.startsWith('maxmemory')) {
+      const parsed = parseLimitParameter(name, value);
+      if (typeof parsed === 'string') return failed(parsed);
+      sizeLimit = { ...sizeLimit, ...parsed };
     } else if (present.get(name) !== value.toLowerCase()) {
       return failed("can't set immutable config");
     }
   }
+  if (sizeLimit !== undefined) await call.store.limits.change(sizeLimit);
   const { settings } = call.server;
   for (const [name, value] of changes) settings.set(name, value);
   if (changes.size > 0) await settings.sync();

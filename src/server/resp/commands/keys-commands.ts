@@ -62,7 +62,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     categories: '@keyspace @read @fast',
     tips: SUMMED,
     syntax: 'key [key ...]',
-    summary: 'The same as EXISTS: nothing is evicted by its time of last use.',
+    summary: 'Counts the keys that exist, and marks them as used for eviction.',
     since: '3.2.1',
     complexity: PER_KEY,
     run: countExisting,

@@ -1,5 +1,11 @@
 // OBJECT: how Redis would hold a value. Consoles show it beside each key.
 
+import {
+  type EvictionPolicy,
+  type KeyAccesses,
+  type LiveValue,
+  millisOf,
+} from '../../../node/store.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
 import { noAnswer } from '../error-replies.ts';
 import { error, type Reply } from '../reply.ts';
@@ -7,14 +13,26 @@ import { integer64, KeyAccess } from './key-access.ts';
 
 /** Redis embeds shorter strings in their object. */
 const EMBEDDED_BYTES_MAX = 44;
+const ADJUSTING =
+  'Please note that when switching between policies at runtime LRU and LFU data will take some ' +
+  'time to adjust.';
 const NOT_LFU = error(
-  'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that ' +
-    'when switching between policies at runtime LRU and LFU data will take some time to adjust.',
+  `ERR An LFU maxmemory policy is not selected, access frequency not tracked. ${ADJUSTING}`,
 );
+const IS_LFU = error(
+  `ERR An LFU maxmemory policy is selected, idle time not tracked. ${ADJUSTING}`,
+);
+
+/** A value that was found, with a function that asks how its key was used. */
+interface Found {
+  readonly value: Buffer;
+  readonly policy: EvictionPolicy;
+  accesses(): Promise<KeyAccesses>;
+}
 
 const about = (
   row: Pick<Row, 'name' | 'summary' | 'since'>,
-  answer: (value: Buffer) => Reply,
+  answer: (found: Found) => Reply | Promise<Reply>,
 ): Row => ({
   ...row,
   arity: 3,
@@ -24,9 +42,16 @@ const about = (
   tips: 'nondeterministic_output',
   syntax: 'key',
   async run(call: Call) {
-    const read = await new KeyAccess(call).read(call.args[2] as Buffer);
+    const { store } = call;
+    const [keyspace, key] = [call.session.keyspace, call.args[2] as Buffer];
+    const read = await new KeyAccess(call).read(key);
     if (read.kind === 'missing') return null;
-    return read.kind === 'found' ? answer(read.values[0]?.value as Buffer) : noAnswer(read);
+    if (read.kind !== 'found') return noAnswer(read);
+    const { value, time } = read.values[0] as LiveValue;
+    // What a transaction has written has no time yet.
+    const ageMs = millisOf(time) === 0 ? 0 : Math.max(0, store.wallMs() - millisOf(time));
+    const { policy } = store.limits.limitOf(keyspace);
+    return answer({ value, policy, accesses: () => store.limits.accessesOf(keyspace, key, ageMs) });
   },
 });
 
@@ -46,19 +71,31 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
           summary: 'Answers int, embstr or raw, as Redis would.',
           since: '2.2.3',
         },
-        (value) => {
+        ({ value }) => {
           // Redis holds a value as a number if it is written as numbers are.
           if (integer64(value) !== undefined) return 'int';
           return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
         },
       ),
       about(
-        { name: 'freq', summary: 'Refused: reads are not counted for each key.', since: '4.0.0' },
-        () => NOT_LFU,
+        {
+          name: 'freq',
+          summary: 'Answers the logarithmic access counter under an LFU policy.',
+          since: '4.0.0',
+        },
+        async ({ policy, accesses }) =>
+          policy.endsWith('lfu') ? (await accesses()).frequency : NOT_LFU,
       ),
       about(
-        { name: 'idletime', summary: 'Answers 0: no key has a time of last use.', since: '2.2.3' },
-        () => 0,
+        {
+          name: 'idletime',
+          summary: 'Answers the seconds since the last use under an LRU policy, or else 0.',
+          since: '2.2.3',
+        },
+        async ({ policy, accesses }) => {
+          if (policy.endsWith('lfu')) return IS_LFU;
+          return policy.endsWith('lru') ? Math.floor((await accesses()).idleMs / 1000) : 0;
+        },
       ),
       about({ name: 'refcount', summary: 'Answers 1.', since: '2.2.3' }, () => 1),
     ],

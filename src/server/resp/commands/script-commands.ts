@@ -1,5 +1,6 @@
 // EVAL, its kin, and SCRIPT. scripts/ runs them.
 
+import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import {
   type Call,
@@ -9,6 +10,7 @@ import {
   type KeySpec,
   type Row,
 } from '../command.ts';
+import { replyOfRefusal } from '../error-replies.ts';
 import { HeldEvents } from '../events/keyspace-events.ts';
 import { missingInScript } from '../missing-commands.ts';
 import { error, OK, type Reply } from '../reply.ts';
@@ -249,7 +251,15 @@ export async function runGiven(
   if (given.isReadOnly && flags.includes('shebang') && !flags.includes('no-writes')) return WRITES;
   const firstArgument = 3 + count;
   const [named, args] = [call.args.slice(3, firstArgument), call.args.slice(firstArgument)];
-  const reply = await inOnePiece(call, find, { script, keys: named, args, isReadOnly });
+  const { limits } = call.store;
+  const { keyspace } = call.session;
+  const hasRoom = isReadOnly || flags.includes('allow-oom') || limits.hasRoom(keyspace);
+  const refusal = hasRoom ? undefined : await limits.awaitRoom(keyspace);
+  // As in Redis, a script that declares no flags runs until it would add data.
+  const isOutOfMemory = refusal === OUT_OF_MEMORY && !flags.includes('shebang');
+  if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
+  const job = { script, keys: named, args, isReadOnly, isOutOfMemory };
+  const reply = await inOnePiece(call, find, job);
   if (reply !== CROSS_SLOT || script.functionName !== undefined) return reply;
   // Other keys would not help a script that needs what Kvorum lacks.
   const missing = missingInScript(script.text.toString('latin1'));

@@ -1,6 +1,7 @@
 // INFO and TIME describe this server; WAIT tells how many nodes hold the last write.
 
 import { arch, platform, totalmem } from 'node:os';
+import { thenOrNow } from '../../../base/maybe-promise.ts';
 import type { ClusterStatus, KeyFigures } from '../../../node/store.ts';
 import { type Call, commandGroup } from '../command.ts';
 import { totalCalls } from '../rate-meter.ts';
@@ -32,7 +33,8 @@ export const SERVER_COMMANDS = [
       since: '1.0.0',
       run(call) {
         const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
-        return { kind: 'verbatim', text: infoText(call, names) };
+        const answer = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
+        return thenOrNow(call.store.limits.refresh(), answer);
       },
     },
     {
@@ -97,7 +99,7 @@ function bounded(ms: bigint): number {
 
 /**
  * The text of INFO: the sections and field names of Redis, and a section of our own, `# Kvorum`.
- * Fields that tools expect but that mean nothing here (RDB, evictions) are zero, as in a Redis that
+ * Fields that tools expect but that mean nothing here (RDB, forks) are zero, as in a Redis that
  * does not use the feature. Tools split the text at `# Section`, at CR LF, and at the first colon
  * of a line.
  *
@@ -177,13 +179,16 @@ function clientFields({ server }: Call): Fields {
 
 /**
  * The resident memory of the process. Heap figures would miss the memtables and the worker threads.
+ * With a limit, `used_memory` is what counts towards it, because tools compare the two.
  */
-function memoryFields(): Fields {
+function memoryFields({ store }: Call): Fields {
+  const [{ bytes, policy, usedBytes }] = store.limits.statuses();
   const rss = process.memoryUsage.rss();
+  const used = bytes > 0 ? usedBytes : rss;
   const peak = Math.max(rss, process.resourceUsage().maxRSS * 1024);
   return [
-    ['used_memory', rss],
-    ['used_memory_human', humanBytes(rss)],
+    ['used_memory', used],
+    ['used_memory_human', humanBytes(used)],
     ['used_memory_rss', rss],
     ['used_memory_rss_human', humanBytes(rss)],
     ['used_memory_peak', peak],
@@ -191,9 +196,9 @@ function memoryFields(): Fields {
     ['used_memory_peak_perc', `${((100 * rss) / peak).toFixed(2)}%`],
     ['total_system_memory', totalmem()],
     ['total_system_memory_human', humanBytes(totalmem())],
-    ['maxmemory', 0],
-    ['maxmemory_human', '0B'],
-    ['maxmemory_policy', 'noeviction'],
+    ['maxmemory', bytes],
+    ['maxmemory_human', humanBytes(bytes)],
+    ['maxmemory_policy', policy],
     ['mem_fragmentation_ratio', '1.00'],
   ];
 }
@@ -237,7 +242,7 @@ function statsFields(
     ['instantaneous_output_kbps', (bytesOut / 1024).toFixed(2)],
     ['rejected_connections', counters.connectionsRefused],
     ['expired_keys', expired],
-    ['evicted_keys', 0],
+    ['evicted_keys', counters.evictedKeys],
     ['evicted_clients', 0],
     ['keyspace_hits', counters.keyspaceHits],
     ['keyspace_misses', counters.keyspaceMisses],

@@ -16,6 +16,7 @@ const CLASS_OF = {
   copy_to: 'g',
   restore: 'g',
   expired: 'x',
+  evicted: 'e',
   new: 'n',
   keymiss: 'm',
 } as const;

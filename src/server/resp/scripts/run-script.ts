@@ -22,6 +22,8 @@ export interface ScriptJob {
   readonly args: readonly Buffer[];
   /** Commands that write are refused. */
   readonly isReadOnly: boolean;
+  /** Whether `maxmemory` was reached when the script began. */
+  readonly isOutOfMemory?: boolean;
 }
 
 /**
@@ -74,7 +76,7 @@ class ScriptRun implements ScriptHost {
 
   constructor(call: Call, find: FindCommand, job: ScriptJob) {
     this.#call = call;
-    this.#calls = new ScriptCalls(call, find, job.isReadOnly);
+    this.#calls = new ScriptCalls(call, find, job);
     this.#job = job;
     const { random } = call.server;
     this.#randomState = (random.u32() >>> 17) * 2 ** 32 + random.u32();

@@ -1,12 +1,14 @@
 // The commands that a script calls. They are the same as those of clients, on the staged store of
 // the script. What Redis refuses in scripts is refused with its errors.
 
+import { lineOf } from '../../../base/errors.ts';
+import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { Call, Command } from '../command.ts';
 import { keysOf } from '../command-keys.ts';
 import { checkCommandSize } from '../command-size.ts';
 import { denialOf, loggedDenial } from '../denials.ts';
-import { replyOfThrown } from '../error-replies.ts';
+import { errorText, replyOfThrown } from '../error-replies.ts';
 import { missingHint } from '../missing-commands.ts';
 import { type Found, isStreamed } from '../pipeline.ts';
 import { checkChannelName } from '../pubsub/channels.ts';
@@ -49,20 +51,28 @@ const DENIALS = {
   channel: "can't publish to the channel mentioned in the command",
 };
 
+interface ScriptMode {
+  readonly isReadOnly: boolean;
+  readonly isOutOfMemory?: boolean;
+}
+
 export class ScriptCalls {
   readonly #call: Call;
   readonly #store: StagedStore;
   readonly #find: FindCommand;
   readonly #isReadOnly: boolean;
+  /** Redis refuses to add data only until the script has written anything. */
+  #isOutOfMemory: boolean;
   #messages = 0;
   #messageBytes = 0;
 
   /** The store of `call` is staged. */
-  constructor(call: Call, find: FindCommand, isReadOnly: boolean) {
+  constructor(call: Call, find: FindCommand, { isReadOnly, isOutOfMemory = false }: ScriptMode) {
     this.#call = call;
     this.#store = call.store as StagedStore;
     this.#find = find;
     this.#isReadOnly = isReadOnly;
+    this.#isOutOfMemory = isOutOfMemory;
   }
 
   /** Whether the user may run the command; undefined if there is none. */
@@ -123,6 +133,9 @@ export class ScriptCalls {
     }
     const mayWrite = flags.includes('write') || isMessage(command);
     if (this.#isReadOnly && mayWrite) return READ_ONLY;
+    if (this.#isOutOfMemory && flags.includes('denyoom'))
+      return error(errorText(OUT_OF_MEMORY.code, lineOf(OUT_OF_MEMORY)));
+    if (flags.includes('write')) this.#isOutOfMemory = false;
     const keys = keysOf(command, words);
     for (const key of keys) {
       if (!this.#store.mayUse(slotOf(key))) throw new ScriptEnded(CROSS_SLOT);

@@ -3,9 +3,9 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { Call } from '../command.ts';
-import { keysOf } from '../command-keys.ts';
+import { addsData, keysOf } from '../command-keys.ts';
 import { deniedTo } from '../denials.ts';
-import { replyOfThrown } from '../error-replies.ts';
+import { replyOfRefusal, replyOfThrown } from '../error-replies.ts';
 import { runRecorded } from '../recorded-call.ts';
 import { bytesOf, error, type Reply, wholeReply } from '../reply.ts';
 import { TimeSlices } from '../time-slices.ts';
@@ -40,6 +40,11 @@ export async function exec(
   if (first === undefined) return publish(call, commands, await runAll(call, commands));
   const slot = slotOf(first);
   if (keys.some((key) => slotOf(key) !== slot)) return CROSS_SLOT;
+  const { limits } = call.store;
+  if (!limits.hasRoom(keyspace) && commands.some(({ command }) => addsData(command))) {
+    const refusal = await limits.awaitRoom(keyspace);
+    if (refusal !== undefined) return replyOfRefusal(refusal);
+  }
   return atomically(call, {
     keyspace,
     slot,

@@ -284,6 +284,10 @@ export class StagedStore implements Store {
     return this.#store.libraries;
   }
 
+  get limits() {
+    return this.#store.limits;
+  }
+
   get servers() {
     return this.#store.servers;
   }

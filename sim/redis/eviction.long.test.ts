@@ -1,0 +1,119 @@
+// Eviction on six nodes while one crashes, returns, and another joins. Clients write keys with an
+// expiry through all nodes, and make some permanent again. The oracle checks at each rest:
+//
+//   lost        a permanent key is missing, or a key is missing of which no eviction was announced
+//   back        a key is there although its eviction was announced after its last write
+//   twice       an eviction was announced twice for one write
+//   size        the keys exceed the limit, or stay far below it
+//   miscounted  INFO differs from the announcements, or from the keys that exist
+
+import { deepEqual, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { seedsFrom } from '../../src/base/test-repeats.ts';
+import { TINY_STORAGE } from '../cluster.ts';
+import type { RedisClient } from './redis-client.ts';
+import { CacheStory, KEY_BYTES, keysNamed, VALUE } from './test-cache-story.ts';
+
+const LIMIT_KEYS = 300;
+const KEYS_PER_STEP = 20;
+
+class EvictionOracle {
+  readonly #story: CacheStory;
+  readonly #subscriber: RedisClient;
+  readonly #unused = keysNamed('k', 9_999);
+  readonly #volatile = new Set<string>();
+  readonly #permanent = new Set<string>();
+  /** Keys with a write of unknown outcome. */
+  readonly #doubtful = new Set<string>();
+  /** Evictions that nodes had counted when they crashed. */
+  #countedBefore = 0;
+
+  constructor(story: CacheStory, subscriber: RedisClient) {
+    this.#story = story;
+    this.#subscriber = subscriber;
+  }
+
+  /** Each step also writes the key that is next to be evicted again, without an expiry. */
+  async flood(steps: number): Promise<void> {
+    const { cluster, world } = this.#story;
+    for (let step = 0; step < steps; step++) {
+      const up = cluster.names.filter((name) => cluster.node(name) !== undefined);
+      const evicted = new Set(this.#announced());
+      const [oldest] = this.#volatile.difference(evicted);
+      const commands = this.#unused.splice(0, KEYS_PER_STEP).map((key) => {
+        return ['SET', key, VALUE, 'EX', '9000'];
+      });
+      if (oldest !== undefined) commands.push(['SET', oldest, VALUE]);
+      const replies = await this.#story.pipeline(up[step % up.length] as string, commands);
+      for (const [at, [, key = '', , expiry]] of commands.entries()) {
+        this.#volatile.delete(key);
+        if (replies[at] !== 'OK') this.#doubtful.add(key);
+        else (expiry === undefined ? this.#permanent : this.#volatile).add(key);
+      }
+      await world.runFor(40);
+    }
+  }
+
+  /** Call it at rest, since the announcements of a node are lost with it. */
+  async crash(name: string): Promise<void> {
+    this.#countedBefore += await this.#story.info(name, 'evicted_keys');
+    this.#story.cluster.crash(name);
+  }
+
+  async check(phase: string): Promise<void> {
+    const story = this.#story;
+    await story.world.runFor(3_000);
+    const all = [...this.#volatile, ...this.#permanent, ...this.#doubtful];
+    const present = new Set(await story.present(all));
+    const announced = this.#announced();
+    const evicted = new Set(announced);
+    const [counted, usedBytes] = [await story.evictedKeys(), await story.info('n2', 'used_memory')];
+    const findings = {
+      lost: [...this.#volatile.difference(evicted).union(this.#permanent).difference(present)],
+      back: [...this.#volatile.intersection(evicted).intersection(present)],
+      twice: announced.filter((key, at) => announced.indexOf(key) !== at),
+      size: present.size > LIMIT_KEYS || present.size < 0.9 * LIMIT_KEYS ? [present.size] : [],
+      miscounted: [
+        counted + this.#countedBefore - announced.length,
+        usedBytes - present.size * KEY_BYTES,
+      ].filter((difference) => difference !== 0),
+    };
+    deepEqual(
+      Object.entries(findings).filter(([, found]) => found.length > 0),
+      [],
+      `${phase}: ${JSON.stringify(findings)}`,
+    );
+  }
+
+  #announced(): string[] {
+    return this.#subscriber.pushes.map((push) => String(push[2]));
+  }
+}
+
+test('six nodes keep their limit while a node is down and slots move', async () => {
+  for (const seed of seedsFrom(1, 1)) {
+    const storage = { ...TINY_STORAGE, memtableBytesMax: 16_384, segmentBytesMax: 65_536 };
+    const story = await CacheStory.begin({ storage, purgeRestMs: 2_000 }, 6, seed);
+    const { cluster, world } = story;
+    await story.configure('n4', 'maxmemory', LIMIT_KEYS * KEY_BYTES);
+    await story.configure('n5', 'maxmemory-policy', 'volatile-lru', 'notify-keyspace-events', 'Ee');
+    const subscriber = await story.connect('n1', 'SUBSCRIBE __keyevent@0__:evicted');
+    const oracle = new EvictionOracle(story, subscriber);
+    await oracle.flood(25);
+    await oracle.check('all up');
+    await oracle.crash('n6');
+    await world.runUntil(() => cluster.names.every((name) => !cluster.wouldAsk(name, 'n6')));
+    await oracle.flood(12);
+    await oracle.check('one down');
+    await world.settle(cluster.start('n6'));
+    await oracle.check('returned');
+    ok(await world.settle(cluster.join('n7')));
+    await world.runUntil(() => cluster.topology.placement.moving !== undefined);
+    for (let step = 0; step < 10; step++) {
+      await oracle.flood(2);
+      await world.runFor(200);
+    }
+    await world.runUntil(() => cluster.topology.placement.moving === undefined);
+    await oracle.check('moved');
+  }
+});

@@ -1,0 +1,178 @@
+// Size limits and eviction, as clients of the Redis servers see them. eviction.long.test.ts has the
+// runs with faults.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/replication/protocol/keyspace.ts';
+import { KEYSPACES } from '../cluster.ts';
+import { CacheStory, KEY_BYTES, keysNamed, VALUE } from './test-cache-story.ts';
+
+const OOM = /^OOM command not allowed when used memory > 'maxmemory'\./;
+
+test('the limit outlasts restarts, and reaches nodes that were down or join', async () => {
+  const story = await CacheStory.begin();
+  story.cluster.crash('n3');
+  await story.configure('n2', 'maxmemory', '1g', 'maxmemory-policy', 'AllKeys-LFU');
+  await story.configure('n1', 'maxmemory-samples', 10);
+  for (const name of ['n1', 'n2']) story.cluster.crash(name);
+  await story.world.settle(Promise.all(story.cluster.names.map((n) => story.cluster.start(n))));
+  await story.world.runFor(2_000);
+  ok(await story.world.settle(story.cluster.join('n4')));
+  await story.world.runFor(2_000);
+  for (const name of story.cluster.names) {
+    deepEqual(await story.send(name, 'CONFIG', 'GET', 'maxmemory*'), [
+      ...['maxmemory', '1000000000', 'maxmemory-policy', 'allkeys-lfu'],
+      ...['maxmemory-samples', '10'],
+    ]);
+  }
+});
+
+test('noeviction refuses new data until keys are deleted, expire or are flushed', async () => {
+  const story = await CacheStory.begin();
+  await story.configure('n1', 'maxmemory', 20 * KEY_BYTES);
+  const keys = keysNamed('k', 20);
+  await story.write('n1', keys);
+  await story.world.runFor(100);
+  equal(await story.info('n2', 'used_memory'), 20 * KEY_BYTES);
+  const script = "return redis.call('SET', KEYS[1], 'x')";
+  for (const words of ['SET a b', 'INCR a', 'APPEND a b', 'MSET a b', 'SETEX a 9 b']) {
+    match(await story.errorOf('n2', ...words.split(' ')), OOM);
+  }
+  match(await story.errorOf('n3', 'EVAL', script, 1, 'a'), OOM);
+  equal(await story.send('n3', 'EVAL', "return redis.call('GET', KEYS[1])", 1, 'k0001'), VALUE);
+  const client = await story.connect('n3', 'MULTI');
+  match(await story.errorOf(client, 'SET', 'a', 'b'), OOM);
+  match(await story.errorOf(client, 'EXEC'), /^EXECABORT/);
+
+  equal(await story.send('n3', 'DEL', 'k0000'), 1);
+  equal(await story.send('n1', 'SET', 'k0000', VALUE, 'PX', 500), 'OK');
+  match(await story.errorOf('n1', 'SET', 'a', 'b'), OOM);
+  await story.world.runFor(2_000);
+  await story.write('n2', ['k0000']);
+  deepEqual(await story.present(keys), keys);
+  equal(await story.send('n1', 'FLUSHALL'), 'OK');
+  await story.write('n3', keys);
+  equal(await story.evictedKeys(), 0);
+});
+
+test('keys that are read through any node survive a flood of new keys', async () => {
+  for (const policy of ['allkeys-lru', 'allkeys-lfu']) {
+    const story = await CacheStory.begin();
+    await story.configure('n1', 'maxmemory', 200 * KEY_BYTES, 'maxmemory-policy', policy);
+    const hot = keysNamed('h', 40);
+    await story.write('n1', hot);
+    const flood = keysNamed('f', 600);
+    for (let from = 0; from < flood.length; from += 50) {
+      await story.read('n2', hot);
+      await story.write('n3', flood.slice(from, from + 50));
+      await story.world.runFor(30);
+    }
+    await story.world.runFor(500);
+    deepEqual(await story.present(hot), hot, policy);
+    const size = (await story.send('n1', 'DBSIZE')) as number;
+    ok(size >= 190 && size <= 200, `${size} keys`);
+    equal(await story.evictedKeys(), 640 - size);
+  }
+});
+
+test('volatile policies evict only keys with an expiry, and then answer OOM', async () => {
+  const story = await CacheStory.begin();
+  const lasting = keysNamed('p', 100);
+  for (const policy of ['volatile-lru', 'volatile-lfu', 'volatile-random', 'volatile-ttl']) {
+    await story.send('n1', 'FLUSHALL');
+    await story.configure('n1', 'maxmemory', 100 * KEY_BYTES, 'maxmemory-policy', policy);
+    const [late, soon] = [keysNamed('l', 20), keysNamed('s', 100)];
+    await story.write('n1', lasting.slice(0, 30));
+    await story.write('n1', late, 'EX', 9_000);
+    await story.write('n2', soon, 'EX', 100);
+    await story.world.runFor(300);
+    ok((await story.info('n3', 'used_memory')) <= 100 * KEY_BYTES, policy);
+    if (policy === 'volatile-ttl') deepEqual(await story.present(late), late);
+    await story.write('n1', lasting.slice(30));
+    await story.world.runFor(300);
+    match(await story.errorOf('n2', 'SET', 'a', 'b', 'EX', 9), OOM);
+    deepEqual(await story.present([...lasting, ...late, ...soon]), lasting, policy);
+  }
+});
+
+test('expired keys make room before any live key is evicted', async () => {
+  const story = await CacheStory.begin();
+  await story.configure('n1', 'maxmemory', 100 * KEY_BYTES, 'maxmemory-policy', 'allkeys-lru');
+  const live = keysNamed('k', 90);
+  await story.write('n1', live.slice(0, 40));
+  await story.write('n1', keysNamed('x', 55), 'PX', 20);
+  await story.world.runFor(25);
+  await story.write('n2', live.slice(40));
+  await story.world.runFor(500);
+  deepEqual(await story.present(live), live);
+});
+
+test('maxmemory leaves other keyspaces alone, which may have limits of their own', async () => {
+  const keyspace = (number: number, name: string, own: Partial<Keyspace> = {}): Keyspace => {
+    return { ...DEFAULT_KEYSPACE, number: number as KeyspaceNumber, name, ...own };
+  };
+  const sizeLimit = { bytes: 30 * KEY_BYTES, policy: 'allkeys-random', samples: 5 } as const;
+  const story = await CacheStory.begin({
+    keyspaces: [
+      ...KEYSPACES,
+      keyspace(2, 'locks', { isLinearizable: true, isSloppy: false }),
+      keyspace(3, 'orders'),
+      keyspace(4, 'pages', { sizeLimit }),
+      keyspace(5, '5'),
+    ],
+  });
+  const clients = [];
+  for (const number of [0, 1, 2, 3, 4, 5]) {
+    clients.push(await story.connect('n1', `SELECT ${number}`));
+    await story.write(clients[number]!, keysNamed('k', 60));
+  }
+  await story.configure('n2', 'maxmemory', 90 * KEY_BYTES, 'maxmemory-policy', 'allkeys-lru');
+  await story.world.runFor(2_000);
+  const sizes: number[] = [];
+  for (const client of clients) sizes.push((await story.send(client, 'DBSIZE')) as number);
+  const [first = 0, siblings = 0, locks, orders, pages = 0, plain = 0] = sizes;
+  deepEqual([locks, orders, plain], [60, 60, 60]);
+  ok(pages >= 26 && pages <= 30, `${sizes}`);
+  ok(first + siblings >= 26 && first + siblings <= 30, `${sizes}`);
+});
+
+test('an eviction loses to a write that its node has not received', async () => {
+  const story = await CacheStory.begin({ antiEntropyMs: 5_000 });
+  const keys = keysNamed('k', 60);
+  await story.write('n1', keys, 'EX', 9_000);
+  await story.configure('n1', 'maxmemory', 80 * KEY_BYTES, 'maxmemory-policy', 'volatile-lru');
+  story.world.network.isolate('n1');
+  await story.world.runFor(8_000);
+  // The majority makes the keys permanent. Then n1, which still has them with an expiry, evicts.
+  await story.write('n2', keys);
+  await story.world.runFor(1_000);
+  await story.configure('n1', 'maxmemory', 10 * KEY_BYTES);
+  await story.world.runFor(3_000);
+  ok((await story.info('n1', 'evicted_keys')) >= 50);
+  story.world.network.rejoin('n1');
+  await story.world.runFor(10_000);
+  deepEqual(await story.present(keys), keys);
+});
+
+test('evictions invalidate client caches, and OBJECT tells what they go by', async () => {
+  const story = await CacheStory.begin();
+  await story.configure('n1', 'maxmemory-policy', 'allkeys-lru');
+  await story.write('n1', ['k']);
+  await story.world.runFor(3_100);
+  equal(await story.send('n2', 'EXISTS', 'k'), 1);
+  await story.read(await story.connect('n1', 'CLIENT NO-TOUCH ON'), ['k']);
+  for (const name of story.cluster.names)
+    equal(await story.send(name, 'OBJECT', 'IDLETIME', 'k'), 3);
+  const caching = await story.connect('n3', 'HELLO 3', 'CLIENT TRACKING ON', 'GET k');
+  await story.world.runFor(100);
+  for (const name of story.cluster.names)
+    equal(await story.send(name, 'OBJECT', 'IDLETIME', 'k'), 0);
+  await story.configure('n1', 'maxmemory-policy', 'allkeys-lfu');
+  await story.read('n2', Array(200).fill('k'));
+  await story.world.runFor(100);
+  ok(((await story.send('n1', 'OBJECT', 'FREQ', 'k')) as number) > 7);
+  await story.configure('n1', 'maxmemory', 1);
+  await story.world.runFor(500);
+  deepEqual(caching.pushes, [['invalidate', ['k']]]);
+});

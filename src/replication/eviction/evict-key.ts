@@ -1,0 +1,90 @@
+// Evicts one key: a replicated delete of exactly the version that this node holds.
+//
+// The tombstone does not get the present time. It inherits the origin of that version and takes the
+// next time after it (causality/origin.ts), so it is ordered directly behind the version. Every
+// later write therefore wins over the eviction, even a write that this node has not received yet.
+// Otherwise the tombstone is like any other: it reaches all holders, by hints or repair if need be.
+
+import { latestOf, type Sibling, type StoredObject } from '../../causality/siblings.ts';
+import type { ReplicationContext } from '../context.ts';
+import type { Coordinator } from '../coordinator.ts';
+import type { JointCopy } from '../protocol/messages.ts';
+import { fromAny, majority } from '../protocol/quorum-requirement.ts';
+import type { EvictionPolicy } from '../protocol/size-limit.ts';
+import type { JointTurn } from '../replica/joint-turn.ts';
+import type { Minted } from '../replica/replica.ts';
+import { ReplicatedWrite } from '../write/replicated-write.ts';
+import { KeyFacts } from './key-lists.ts';
+import { describeObject, hasExpired } from './slot-ledger.ts';
+import { type Candidate, isEvictable } from './victims.ts';
+
+/** Before every write, so that the successor of a version gets the least possible time. */
+const EARLIEST_TIME = 0;
+const DELETE = [{ kind: 'delete' }] as const;
+const OUTDATED = Promise.resolve({ kind: 'condition-failed', previous: undefined } as const);
+
+export class KeyEvictor {
+  readonly #context: ReplicationContext;
+  readonly #coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>;
+  readonly #facts = new KeyFacts();
+
+  constructor(context: ReplicationContext, coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>) {
+    this.#context = context;
+    this.#coordinator = coordinator;
+  }
+
+  /**
+   * Writes the local tombstone, unless the key has changed since it was chosen. Resolves with
+   * undefined if nothing was written. Throws or rejects as Engine.write.
+   */
+  write(victim: Candidate, policy: EvictionPolicy) {
+    const { replica, view } = this.#context;
+    const keyspace = view.keyspace(victim.keyspace, victim.slot);
+    return replica.together({ keyspace, slot: victim.slot }, [victim.key], (turn) => {
+      return this.#mayEvict(victim, policy, turn) ? this.#writeTombstone(turn) : undefined;
+    });
+  }
+
+  /**
+   * Sends the tombstone to the other holders, in a batch with others. Resolves with false if one of
+   * them knew a write that this node lacked: a newer value, or an earlier eviction of the key.
+   */
+  async replicate(at: Candidate, minted: Minted): Promise<boolean> {
+    const { clock, requestMs, view } = this.#context;
+    const { ownDisk, stores: batches } = this.#coordinator;
+    const keyspace = view.keyspace(at.keyspace, at.slot);
+    const holders = view.holders(keyspace, at.slot);
+    // The slot has moved away while the copy was read from the disk.
+    if (!holders.includes(view.self)) return false;
+    const write = new ReplicatedWrite(this.#context, minted, {
+      ...{ keyspace, at, holders, own: view.self, ownDisk, batches },
+      need: fromAny(majority(holders.filter((member) => view.isAlive(member)).length)),
+      deadlineMs: clock.monotonicMs() + requestMs,
+      onMissed: () => OUTDATED,
+    });
+    return (await write.run()).kind !== 'condition-failed';
+  }
+
+  #mayEvict(victim: Candidate, policy: EvictionPolicy, { objects: [object] }: JointTurn): boolean {
+    const { actor, replica, view } = this.#context;
+    if (object === undefined || replica.learnContext(object.context) || actor.isStale) return false;
+    if (view.leader(view.keyspace(victim.keyspace), victim.slot) !== view.self) return false;
+    const facts = this.#facts;
+    facts.key.pointAt(victim.key);
+    describeObject(facts, object);
+    const isUnchanged = facts.bytes === victim.bytes && facts.writtenMs === victim.writtenMs;
+    return isUnchanged && isEvictable(policy, facts) && !hasExpired(facts, view.wallMs());
+  }
+
+  #writeTombstone(turn: JointTurn): Minted {
+    const { peers, replica } = this.#context;
+    const mayDerive = peers.allSupport('origins') ?? replica.hasSeenOrigins;
+    const { copies, own } = turn.writeNow(EARLIEST_TIME, DELETE, { mayDerive });
+    const { object } = copies[0] as JointCopy;
+    const written = turn.objects[0] as StoredObject;
+    const { dot, time } = latestOf(written) as Sibling;
+    replica.observeTime(time);
+    const durable = own.durable as Promise<void>;
+    return { kind: 'minted', dot, context: written.context, object, previous: undefined, durable };
+  }
+}

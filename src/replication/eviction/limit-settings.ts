@@ -1,0 +1,95 @@
+// The limit of the Redis databases: the configured values, overridden by what CONFIG SET has
+// changed. Each changed field is a last-writer-wins register, so a change needs no quorum. Nodes
+// send each other all registers in every exchange (usage-exchange.ts), and keep them on disk.
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { EVICTION_POLICIES, type EvictionPolicy, type SizeLimit } from '../protocol/size-limit.ts';
+import {
+  LIMIT_FIELDS,
+  type LimitRegister,
+  readRegisters,
+  writeRegisters,
+} from '../protocol/usage-messages.ts';
+
+/** Where the encoded registers outlast a restart. */
+export interface SettingsFile {
+  /** The content at the start; undefined if nothing was ever saved. */
+  readonly saved: Buffer | undefined;
+  save(content: Buffer): Promise<void>;
+}
+
+export class LimitSettings {
+  readonly #configured: SizeLimit;
+  readonly #file: SettingsFile;
+  #registers: readonly LimitRegister[];
+  /** The registers that the file holds. */
+  #saved: readonly LimitRegister[];
+  #saving: Promise<void> | undefined;
+
+  /** Throws BAD_BYTES. */
+  constructor(configured: SizeLimit, file: SettingsFile) {
+    this.#configured = configured;
+    this.#file = file;
+    this.#registers = file.saved === undefined ? [] : readRegisters(new ByteReader(file.saved));
+    this.#saved = this.#registers;
+  }
+
+  get registers(): readonly LimitRegister[] {
+    return this.#registers;
+  }
+
+  get limit(): SizeLimit {
+    const { bytes, policy, samples } = this.#configured;
+    const index = this.#find('policy')?.value;
+    return {
+      bytes: this.#find('bytes')?.value ?? bytes,
+      policy: index === undefined ? policy : (EVICTION_POLICIES[index] as EvictionPolicy),
+      samples: this.#find('samples')?.value ?? samples,
+    };
+  }
+
+  /** The registers for a change at the common time `nowMs`. */
+  registersFor(change: Partial<SizeLimit>, nowMs: number): LimitRegister[] {
+    return LIMIT_FIELDS.flatMap((field) => {
+      const given = change[field];
+      if (given === undefined) return [];
+      const value = typeof given === 'number' ? given : EVICTION_POLICIES.indexOf(given);
+      return { field, value, timeMs: Math.max(nowMs, (this.#find(field)?.timeMs ?? 0) + 1) };
+    });
+  }
+
+  /** Returns whether any register has changed. */
+  merge(registers: readonly LimitRegister[]): boolean {
+    const before = this.#registers;
+    for (const register of registers) {
+      const own = this.#find(register.field);
+      const isLater =
+        own === undefined || (register.timeMs - own.timeMs || register.value - own.value) > 0;
+      if (isLater) this.#registers = [...this.#registers.filter((each) => each !== own), register];
+    }
+    return this.#registers !== before;
+  }
+
+  /** Resolves when the registers are durable; undefined if they are. Rejects as the disk does. */
+  whenSaved(): Promise<void> | undefined {
+    if (this.#saved === this.#registers) return undefined;
+    this.#saving ??= this.#save().finally(() => {
+      this.#saving = undefined;
+    });
+    return this.#saving;
+  }
+
+  async #save(): Promise<void> {
+    while (this.#saved !== this.#registers) {
+      const registers = this.#registers;
+      const writer = new ByteWriter();
+      writeRegisters(writer, registers);
+      await this.#file.save(writer.copy());
+      this.#saved = registers;
+    }
+  }
+
+  #find(field: LimitRegister['field']): LimitRegister | undefined {
+    return this.#registers.find((register) => register.field === field);
+  }
+}

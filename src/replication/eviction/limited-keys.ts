@@ -1,0 +1,329 @@
+// The keys under one size limit: those of all Redis databases, or those of one keyspace with a
+// limit of its own. This file decides whether a write has room, and evicts from the slots that this
+// node leads. Since a slot has one leader, each key is evicted and counted once.
+
+import { KvorumError } from '../../base/errors.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { ReplicationContext } from '../context.ts';
+import { KEY_OVERHEAD_BYTES, NO_SIZE_LIMIT, type SizeLimit } from '../protocol/size-limit.ts';
+import type { Usage } from '../protocol/usage-messages.ts';
+import type { AccessTable } from './access-table.ts';
+import type { KeyEvictor } from './evict-key.ts';
+import { allowance, pinnedBytes } from './fair-share.ts';
+import type { KeyFacts, ListBudget } from './key-lists.ts';
+import { SlotLedger } from './slot-ledger.ts';
+import { type Candidate, VictimSampler } from './victims.ts';
+
+export interface LimitedKeysDependencies {
+  readonly context: ReplicationContext;
+  readonly evictor: KeyEvictor;
+  readonly budget: ListBudget;
+  table(): AccessTable | undefined;
+  /** Whether this node knows the present settings, and which members are alive. */
+  mayEvict(): boolean;
+  /** Resolves when the other nodes have reported their usage and accesses, or are late. */
+  refresh(): Promise<void>;
+  onEvicted(keyspace: KeyspaceNumber, key: Buffer): void;
+}
+
+const MIB = 1024 * 1024;
+/** Eviction goes this far below the allowance, so that keys are evicted in batches. */
+const HEADROOM_SHARE = 0.01;
+const HEADROOM_BYTES_MAX = MIB;
+/** Writes wait while the keys exceed their limit by more than this. */
+const OVERSHOOT_SHARE = 0.05;
+const OVERSHOOT_BYTES_MIN = MIB;
+/** Evictions in one turn of the event loop, and batches of them that may be unconfirmed. */
+const BATCH_KEYS = 512;
+const BATCHES_IN_FLIGHT = 8;
+/** Candidates are forgotten after this time, because better ones may have been written since. */
+const CANDIDATE_MS = 1_000;
+/** Work of one step of measuring (SlotLedger.measure), and the pause after it. */
+const STEP_WORK = 16_384;
+const STEP_PAUSE_MS = 2;
+/** Measuring goes on, before any live key is evicted, while it finds this share expired. */
+const EXPIRED_SHARE_MIN = 0.05;
+/** Interval at which an idle cluster looks for expired keys. */
+const MEASURE_MS = 250;
+
+export class LimitedKeys {
+  /** See Usage.scope. */
+  readonly scope: number;
+  readonly keyspaces: readonly KeyspaceNumber[];
+  /** Number of keys that this node has evicted since it started. */
+  evictedKeys = 0;
+  /** Whether the policy is LRU or LFU. */
+  recordsAccesses = false;
+  readonly #dependencies: LimitedKeysDependencies;
+  readonly #context: ReplicationContext;
+  readonly #sampler: VictimSampler;
+  #limit = NO_SIZE_LIMIT;
+  /** By keyspace, for those that have ever held a key. Empty without a limit. */
+  readonly #ledgers = new Map<KeyspaceNumber, SlotLedger>();
+  #ledSlots = 0;
+  #others: readonly Usage[] = [];
+  /** The whole cluster's figures at the last exchange. */
+  readonly #total = { bytes: 0, pinnedBytes: 0 };
+  /** Growth of this node's copies since it started, and the part of it that `#total` includes. */
+  readonly #growth = { bytes: 0, pinnedBytes: 0 };
+  #growthInTotal = { ...this.#growth };
+  /** The total at which writes were last admitted although the keys were far above their limit. */
+  #admittedAtBytes = Number.POSITIVE_INFINITY;
+  #candidates: Candidate[] = [];
+  readonly #inFlight: Promise<unknown>[] = [];
+  #isWorking = false;
+  #measureDueMs = 0;
+  #measureHand = 0;
+
+  constructor(
+    scope: number,
+    keyspaces: readonly KeyspaceNumber[],
+    dependencies: LimitedKeysDependencies,
+  ) {
+    this.scope = scope;
+    this.keyspaces = keyspaces;
+    this.#dependencies = dependencies;
+    this.#context = dependencies.context;
+    this.#sampler = new VictimSampler(this.#context);
+  }
+
+  get limit(): SizeLimit {
+    return this.#limit;
+  }
+
+  set limit(limit: SizeLimit) {
+    this.#limit = limit;
+    this.recordsAccesses = /l[rf]u$/.test(limit.policy);
+    this.#candidates = [];
+    this.#admittedAtBytes = Number.POSITIVE_INFINITY;
+    if (limit.bytes > 0) return;
+    for (const ledger of this.#ledgers.values()) ledger.close();
+    this.#ledgers.clear();
+    this.#others = [];
+    this.takeReports([], this.beginExchange());
+  }
+
+  get ledgerCount(): number {
+    return this.#ledgers.size;
+  }
+
+  /** An estimate for the whole cluster; 0 without a limit. */
+  get usedBytes(): number {
+    return Math.max(0, this.#total.bytes + this.#growth.bytes - this.#growthInTotal.bytes);
+  }
+
+  /** Whether what cannot be evicted leaves no room for another key. */
+  get isFull(): boolean {
+    const growth = this.#growth.pinnedBytes - this.#growthInTotal.pinnedBytes;
+    const { bytes } = this.#limit;
+    return bytes > 0 && this.#total.pinnedBytes + growth + KEY_OVERHEAD_BYTES > bytes;
+  }
+
+  /** Whether writes have outrun eviction. */
+  get isFarAbove(): boolean {
+    const { bytes } = this.#limit;
+    const overshoot = Math.max(OVERSHOOT_BYTES_MIN, bytes * OVERSHOOT_SHARE);
+    return bytes > 0 && this.usedBytes > bytes + overshoot;
+  }
+
+  /**
+   * Whether writes that wait may go on. Far above the limit, as after it was lowered, they may
+   * whenever eviction has made up for the writes that were admitted before.
+   */
+  admitWaiting(): boolean {
+    const { isFarAbove, usedBytes } = this;
+    if (isFarAbove && usedBytes >= this.#admittedAtBytes) return false;
+    this.#admittedAtBytes = isFarAbove ? usedBytes : Number.POSITIVE_INFINITY;
+    return true;
+  }
+
+  /** Records a write to a copy of this node. Call it only while there is a limit. */
+  note(keyspace: KeyspaceNumber, slot: Slot, before: KeyFacts, after: KeyFacts): void {
+    const pinnedGrowth = this.#pinned(after) - this.#pinned(before);
+    const ledger = this.#ledgers.get(keyspace) ?? this.#openLedger(keyspace);
+    this.#growth.bytes += ledger.note(slot, before, after);
+    this.#growth.pinnedBytes += pinnedGrowth;
+  }
+
+  /** Call this when the topology or the live members have changed. */
+  followLeaders(): void {
+    const { view } = this.#context;
+    const keyspace = view.keyspace(this.keyspaces[0] as KeyspaceNumber);
+    this.#ledSlots = 0;
+    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+      if (view.leader(keyspace, slot) === view.self) this.#ledSlots += 1;
+    }
+    for (const ledger of this.#ledgers.values()) ledger.followLeaders();
+  }
+
+  /** Notices what has changed without a report: a start, a flush, a slot that has moved. */
+  reconcile(): void {
+    if (this.#limit.bytes === 0) return;
+    for (const keyspace of this.keyspaces) {
+      if (this.#context.engine.digests(keyspace) === undefined) continue;
+      const ledger = this.#ledgers.get(keyspace) ?? this.#openLedger(keyspace);
+      if (ledger.reconcile()) this.#measureDueMs = 0;
+    }
+  }
+
+  /** The usage for other nodes, which would evict live keys to make up for expired ones. */
+  report(): Usage {
+    for (const ledger of this.#ledgers.values()) ledger.dropExpired(STEP_WORK);
+    return this.#ownUsage();
+  }
+
+  #ownUsage(): Usage {
+    let [bytes, volatileBytes] = [0, 0];
+    for (const { led } of this.#ledgers.values()) {
+      bytes += led.bytes;
+      volatileBytes += led.volatileBytes;
+    }
+    return { scope: this.scope, slots: this.#ledSlots, bytes, volatileBytes };
+  }
+
+  /** The state of this node when it asks the others, for takeReports(). */
+  beginExchange() {
+    return { own: this.report(), growth: { ...this.#growth } };
+  }
+
+  /** Takes the usage of the other nodes, and starts to evict or to measure if that is needed. */
+  takeReports(others: readonly Usage[], { own, growth }: ReturnType<typeof this.beginExchange>) {
+    const { bytes, policy } = this.#limit;
+    const all = bytes === 0 ? [] : [own, ...others];
+    const sum = (figure: (usage: Usage) => number) => all.reduce((n, each) => n + figure(each), 0);
+    // While a slot changes its leader, two nodes may report it.
+    const scale = Math.min(1, SLOT_COUNT / sum(({ slots }) => slots));
+    this.#total.bytes = Math.round(scale * sum((usage) => usage.bytes));
+    this.#total.pinnedBytes = Math.round(scale * sum((usage) => pinnedBytes(policy, usage)));
+    this.#growthInTotal = growth;
+    this.#others = others;
+    if (!this.isFarAbove) this.#admittedAtBytes = Number.POSITIVE_INFINITY;
+    if (bytes > 0 && !this.#isWorking) this.#work();
+  }
+
+  #pinned({ bytes, expiresAt }: KeyFacts): number {
+    const { policy } = this.#limit;
+    return policy === 'noeviction' || (expiresAt === 0 && policy[0] === 'v') ? bytes : 0;
+  }
+
+  #openLedger(keyspace: KeyspaceNumber): SlotLedger {
+    const ledger = new SlotLedger(this.#context, keyspace, this.#dependencies.budget);
+    ledger.followLeaders();
+    this.#ledgers.set(keyspace, ledger);
+    return ledger;
+  }
+
+  /** By how many bytes the slots of this node exceed their allowance, less the headroom if any. */
+  #excessBytes(hasHeadroom: boolean): number {
+    const { bytes, policy } = this.#limit;
+    if (bytes === 0 || !this.#dependencies.mayEvict()) return 0;
+    const own = this.#ownUsage();
+    const allowed = allowance(this.#limit, own, this.#others);
+    const headroom = hasHeadroom ? Math.min(HEADROOM_BYTES_MAX, allowed * HEADROOM_SHARE) : 0;
+    return own.bytes - Math.max(allowed - headroom, pinnedBytes(policy, own));
+  }
+
+  /** The only caller of SlotLedger.measure, so that measurements never overlap. */
+  async #work(): Promise<void> {
+    const { clock, log } = this.#context;
+    this.#isWorking = true;
+    try {
+      let isEvicting = false;
+      for (;;) {
+        const needsRoom = this.#excessBytes(isEvicting) > 0;
+        const isDue = clock.monotonicMs() >= this.#measureDueMs;
+        const needsSample = needsRoom && !this.#hasCandidates();
+        const hasMoreToMeasure = (isDue || needsSample) && (await this.#measureStep());
+        if (hasMoreToMeasure && !needsRoom) await this.#pause(STEP_PAUSE_MS);
+        else if (!needsRoom) return;
+        else if (hasMoreToMeasure === 'expired') await this.#pause(0);
+        else if (await this.#evictBatch()) isEvicting = true;
+        else return;
+      }
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      if (error.code !== 'CLOSED') log.warn('keys not evicted', { why: error.message });
+    } finally {
+      this.#isWorking = false;
+    }
+  }
+
+  /** Measures slots that are due. Returns what kind of slots it is worth going on for. */
+  async #measureStep(): Promise<'expired' | 'unknown' | false> {
+    const { clock, view } = this.#context;
+    const ledgers = [...this.#ledgers.values()];
+    const positions = SLOT_COUNT * ledgers.length;
+    const nowMs = view.wallMs();
+    let [work, before, after, hasUnknown] = [0, 0, 0, false];
+    this.#measureDueMs = clock.monotonicMs() + MEASURE_MS;
+    for (let step = 0; step < positions && work < STEP_WORK; step++) {
+      const position = this.#measureHand % positions;
+      this.#measureHand = position + 1;
+      const ledger = ledgers[position % ledgers.length] as SlotLedger;
+      const slot = Math.floor(position / ledgers.length) as Slot;
+      if (!ledger.isDue(slot, nowMs)) continue;
+      const isUnknown = ledger.isUnknown(slot);
+      hasUnknown ||= isUnknown;
+      if (!isUnknown) before += ledger.bytesOf(slot);
+      const measured = ledger.measure(slot);
+      work += measured instanceof Promise ? await measured : measured;
+      if (!isUnknown) after += ledger.bytesOf(slot);
+    }
+    const hasExpired = before - after > before * EXPIRED_SHARE_MIN;
+    if (work < STEP_WORK || !(hasExpired || hasUnknown)) return false;
+    this.#measureDueMs = 0;
+    return hasExpired ? 'expired' : 'unknown';
+  }
+
+  #hasCandidates(): boolean {
+    const next = this.#candidates.at(-1);
+    return next !== undefined && this.#context.clock.monotonicMs() - next.chosenMs < CANDIDATE_MS;
+  }
+
+  /** Returns whether it is worth going on. Throws as Engine.write, and OVERLOADED. */
+  async #evictBatch(): Promise<boolean> {
+    const { evictor, refresh, table } = this.#dependencies;
+    const limit = this.#limit;
+    // Keys that were just read through other nodes must not look idle.
+    await refresh();
+    if (this.#excessBytes(true) <= 0) return false;
+    if (!this.#hasCandidates()) {
+      this.#candidates = await this.#sampler.sample([...this.#ledgers.values()], limit, table());
+    }
+    if (this.#limit !== limit) this.#candidates = [];
+    if (this.#candidates.length === 0) return false;
+    const evictions = this.#takeVictims(this.#excessBytes(true)).map(async (victim) => {
+      return { victim, minted: await evictor.write(victim, limit.policy) };
+    });
+    const confirmed = evictions.map(async (eviction) => {
+      const { victim, minted } = await eviction;
+      if (minted === undefined || !(await evictor.replicate(victim, minted))) return;
+      this.evictedKeys += 1;
+      this.#dependencies.onEvicted(victim.keyspace, victim.key);
+    });
+    this.#inFlight.push(Promise.allSettled(confirmed));
+    const written = await Promise.all(evictions);
+    if (this.#inFlight.length > BATCHES_IN_FLIGHT) await this.#inFlight.shift();
+    await this.#pause(0);
+    return written.some(({ minted }) => minted !== undefined) || this.#candidates.length > 0;
+  }
+
+  #takeVictims(excessBytes: number): Candidate[] {
+    const nowMs = this.#context.clock.monotonicMs();
+    const table = this.recordsAccesses ? this.#dependencies.table() : undefined;
+    const victims: Candidate[] = [];
+    for (let left = excessBytes; left > 0 && victims.length < BATCH_KEYS; ) {
+      const victim = this.#candidates.pop();
+      if (victim === undefined) break;
+      const idleMs = table?.lookUp(victim.hash, nowMs)?.idleMs ?? Number.POSITIVE_INFINITY;
+      if (idleMs < Math.floor(nowMs - victim.chosenMs)) continue;
+      victims.push(victim);
+      left -= victim.bytes;
+    }
+    return victims;
+  }
+
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.#context.clock.after(ms, resolve));
+  }
+}

@@ -1,0 +1,396 @@
+// Size limits and eviction on one node (docs/cache.md), as servers and other nodes see them.
+//
+//   writes to copies ──► slot-ledger ──► usage-exchange ◄──► other nodes
+//   reads of clients ──► access-table ◄───────┘ │
+//                             └──► victims ◄── fair-share ──► evict-key ──► replicated tombstones
+//
+// limited-keys.ts drives these parts for one limit. Without a limit none of them runs.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { PlainObject } from '../../causality/plain-object.ts';
+import type { StoredObject } from '../../causality/siblings.ts';
+import { slotOfBytes } from '../../ring/slot.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../context.ts';
+import type { Coordinator } from '../coordinator.ts';
+import { sharesSizeLimit } from '../protocol/keyspace.ts';
+import type { KeyAt } from '../protocol/messages.ts';
+import { NO_SIZE_LIMIT, type SizeLimit } from '../protocol/size-limit.ts';
+import {
+  type KeyAccesses,
+  LIMIT_FIELDS,
+  SHARED_SCOPE,
+  type Usage,
+  type UsageReply,
+  type UsageRequest,
+} from '../protocol/usage-messages.ts';
+import type { SizeListener } from '../replica/copy-writer.ts';
+import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.ts';
+import { KeyEvictor } from './evict-key.ts';
+import { KeyFacts, type ListBudget } from './key-lists.ts';
+import type { LimitSettings } from './limit-settings.ts';
+import { LimitedKeys } from './limited-keys.ts';
+import { describeObject, describePlain, LEDGER_BYTES } from './slot-ledger.ts';
+import { UsageExchange } from './usage-exchange.ts';
+
+export interface LimitStatus extends SizeLimit {
+  /** Undefined for the limit that the Redis databases share. */
+  readonly keyspace: KeyspaceNumber | undefined;
+  /** The size of the keys in the whole cluster; 0 without a limit, since nothing is counted. */
+  readonly usedBytes: number;
+  /** Keys that this node has evicted since it started. */
+  readonly evictedKeys: number;
+}
+
+/** Size limits as the servers see them. */
+export interface Limits {
+  /** Whether any keyspace has a limit, or a policy for which accesses are recorded. */
+  readonly isOn: boolean;
+  /** The shared limit first, then those of single keyspaces. */
+  statuses(): readonly [LimitStatus, ...LimitStatus[]];
+  /** The limit that applies to the keyspace. */
+  limitOf(keyspace: KeyspaceNumber): SizeLimit;
+  /** Resolves when statuses() is up to date; undefined if there is no limit. */
+  refresh(): Promise<void> | undefined;
+  /** Changes the shared limit on all nodes. Rejects with BAD_OPTION, and as the disk does. */
+  change(change: Partial<SizeLimit>): Promise<void>;
+  /** Records that a client uses a key. A SET needs no record: the copy has its time. */
+  touch(keyspace: KeyspaceNumber, key: KeyBytes): void;
+  /** What is known of the use of a key that was written `ageMs` ago. */
+  accessesOf(keyspace: KeyspaceNumber, key: Buffer, ageMs: number): Promise<KeyAccesses>;
+  /** Whether a write that adds data may begin at once. If not, awaitRoom() decides. */
+  hasRoom(keyspace: KeyspaceNumber): boolean;
+  /** Whether the limit is reached and nothing can be evicted, as far as this node knows. */
+  isFull(keyspace: KeyspaceNumber): boolean;
+  /** Waits for eviction. Resolves with the error that refuses the write, if any. */
+  awaitRoom(keyspace: KeyspaceNumber): Promise<KvorumError | undefined>;
+}
+
+export interface SizeLimitsOptions {
+  readonly coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>;
+  readonly settings: LimitSettings;
+  readonly onEvicted: (keyspace: KeyspaceNumber, key: Buffer) => void;
+}
+
+export const OUT_OF_MEMORY = new KvorumError(
+  'OUT_OF_MEMORY',
+  'the keys have reached maxmemory, and maxmemory-policy lets none of them be evicted',
+  'Nothing was written. Delete keys, raise maxmemory, or choose another policy.',
+);
+
+const EVICTION_IS_BEHIND = new KvorumError(
+  'OVERLOADED',
+  'the keys are far above maxmemory, and eviction does not keep up',
+  'Nothing was written. Try again; if it lasts, see the logs of the nodes.',
+);
+
+/** The longest wait of a write for eviction. */
+const ROOM_MS = 2_000;
+/** Pause between the rounds for which writes wait. */
+const ROOM_POLL_MS = 2;
+/** Eviction waits no longer than this for the accesses that other nodes have seen. */
+const REFRESH_MS = 25;
+/** The same for the figures of INFO. */
+const STATUS_MS = 100;
+
+/** The limits of a store without a node. */
+export const NO_LIMITS: Limits = {
+  isOn: false,
+  statuses: () => [{ ...NO_SIZE_LIMIT, keyspace: undefined, usedBytes: 0, evictedKeys: 0 }],
+  limitOf: () => NO_SIZE_LIMIT,
+  refresh: () => undefined,
+  change: () => Promise.reject(new KvorumError('CLOSED', 'the node is starting', 'Try again.')),
+  touch: () => undefined,
+  accessesOf: async (_, __, ageMs) => withWrite(undefined, ageMs),
+  hasRoom: () => true,
+  isFull: () => false,
+  awaitRoom: async () => undefined,
+};
+
+export class SizeLimits implements Limits, SizeListener {
+  isOn = false;
+  readonly #context: ReplicationContext;
+  readonly #settings: LimitSettings;
+  readonly #exchange: UsageExchange;
+  readonly #budget: ListBudget;
+  readonly #shared: LimitedKeys;
+  readonly #all: readonly LimitedKeys[];
+  readonly #byKeyspace: (LimitedKeys | undefined)[] = [];
+  /** The wait that all waiting writes of a limit share, so that they keep their order. */
+  readonly #waits = new Map<LimitedKeys, Promise<KvorumError | undefined>>();
+  #table: AccessTable | undefined;
+  readonly #before = new KeyFacts();
+  readonly #after = new KeyFacts();
+  /** The topology and the live members that the ledgers follow. */
+  #leadersTag = '';
+  #reconciledSequence = -1;
+  #isClosed = false;
+
+  constructor(
+    context: ReplicationContext,
+    { coordinator, settings, onEvicted }: SizeLimitsOptions,
+  ) {
+    this.#context = context;
+    this.#settings = settings;
+    this.#budget = { usedBytes: 0, bytesMax: context.engine.memory.indexBytesMax / 2 };
+    this.#exchange = new UsageExchange(context, {
+      registers: () => settings.registers,
+      beginRound: () => this.#beginRound(),
+      onReply: (reply) => this.#merge(reply),
+    });
+    const dependencies = {
+      ...{ context, onEvicted, budget: this.#budget },
+      evictor: new KeyEvictor(context, coordinator),
+      table: () => this.#table,
+      mayEvict: () => this.#mayEvict(),
+      refresh: () => this.#refreshWithin(REFRESH_MS),
+    };
+    const databases = context.keyspaces.filter(sharesSizeLimit).map(({ number }) => number);
+    this.#shared = new LimitedKeys(SHARED_SCOPE, databases, dependencies);
+    const others = context.keyspaces.flatMap(({ number, sizeLimit }) => {
+      if (sizeLimit === undefined || sizeLimit.bytes === 0) return [];
+      const keys = new LimitedKeys(number, [number], dependencies);
+      keys.limit = sizeLimit;
+      return keys;
+    });
+    this.#all = [this.#shared, ...others];
+    for (const keys of this.#all) for (const each of keys.keyspaces) this.#byKeyspace[each] = keys;
+  }
+
+  start(): void {
+    this.#applySettings();
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#exchange.close();
+    for (const keys of this.#all) keys.limit = NO_SIZE_LIMIT;
+    await this.#save();
+  }
+
+  statuses(): readonly [LimitStatus, ...LimitStatus[]] {
+    const statusOf = ({ limit, scope, usedBytes, evictedKeys }: LimitedKeys) => {
+      const keyspace = scope === SHARED_SCOPE ? undefined : (scope as KeyspaceNumber);
+      return { ...limit, keyspace, usedBytes, evictedKeys };
+    };
+    return [statusOf(this.#shared), ...this.#all.slice(1).map(statusOf)];
+  }
+
+  limitOf(keyspace: KeyspaceNumber): SizeLimit {
+    return this.#byKeyspace[keyspace]?.limit ?? NO_SIZE_LIMIT;
+  }
+
+  refresh(): Promise<void> | undefined {
+    const isLimited = this.#all.some(({ limit }) => limit.bytes > 0);
+    return isLimited ? this.#refreshWithin(STATUS_MS) : undefined;
+  }
+
+  async change(change: Partial<SizeLimit>): Promise<void> {
+    const { peers, view } = this.#context;
+    if (peers.allSupport('size-limits') === false) {
+      // Programs state what they rely on, also during an upgrade.
+      const { limit } = this.#settings;
+      if (LIMIT_FIELDS.every((field) => (change[field] ?? limit[field]) === limit[field])) return;
+      const why = 'a node runs a release without size limits, so nothing was changed';
+      throw new KvorumError('BAD_OPTION', why, 'Update all nodes first.');
+    }
+    // A change must be later than those that this node has missed, whatever the clocks say.
+    await this.#exchange.refresh();
+    this.#settings.merge(this.#settings.registersFor(change, view.wallMs()));
+    this.#applySettings();
+    await Promise.all([this.#settings.whenSaved(), this.#exchange.refresh()]);
+  }
+
+  touch(keyspace: KeyspaceNumber, key: KeyBytes): void {
+    if (this.#byKeyspace[keyspace]?.recordsAccesses !== true) return;
+    const { clock, view } = this.#context;
+    const hash = hashKey(keyspace, key);
+    const slot = slotOfBytes(key.bytes, key.from, key.length);
+    // All holders record it, since any of them may lead the slot next.
+    for (const member of view.holders(view.keyspace(keyspace), slot)) {
+      if (member === view.self) this.#table?.record(hash, clock.monotonicMs());
+      else this.#exchange.queueAccess(member, hash);
+    }
+    this.#exchange.noteActivity();
+  }
+
+  async accessesOf(keyspace: KeyspaceNumber, key: Buffer, ageMs: number): Promise<KeyAccesses> {
+    const { clock, view } = this.#context;
+    if (this.#table === undefined) return withWrite(undefined, ageMs);
+    const hash = hashKey(keyspace, { bytes: key, from: 0, length: key.length });
+    const leader = view.leader(view.keyspace(keyspace), slotOfBytes(key, 0, key.length));
+    if (leader !== undefined && leader !== view.self) {
+      return withWrite((await this.#exchange.ask(leader, hash))?.probed, ageMs);
+    }
+    await this.#exchange.refresh();
+    return withWrite(this.#table?.lookUp(hash, clock.monotonicMs()), ageMs);
+  }
+
+  hasRoom(keyspace: KeyspaceNumber): boolean {
+    const keys = this.#byKeyspace[keyspace];
+    if (keys === undefined || keys.limit.bytes === 0) return true;
+    this.#exchange.noteActivity();
+    return !keys.isFull && !keys.isFarAbove;
+  }
+
+  isFull(keyspace: KeyspaceNumber): boolean {
+    return this.#byKeyspace[keyspace]?.isFull ?? false;
+  }
+
+  async awaitRoom(keyspace: KeyspaceNumber): Promise<KvorumError | undefined> {
+    const keys = this.#byKeyspace[keyspace];
+    if (keys === undefined) return undefined;
+    // The estimate may be out of date: a client has just deleted keys through another node.
+    await this.#exchange.refresh();
+    if (keys.isFull) return OUT_OF_MEMORY;
+    let wait = this.#waits.get(keys);
+    if (wait === undefined) {
+      wait = this.#awaitEviction(keys).finally(() => this.#waits.delete(keys));
+      this.#waits.set(keys, wait);
+    }
+    return await wait;
+  }
+
+  notePlain(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void {
+    const keys = this.#byKeyspace[at.keyspace];
+    if (keys === undefined || keys.limit.bytes === 0) return;
+    this.#before.key.pointAt(at.bytes, at.from, at.length);
+    this.#after.key.pointAt(at.bytes, at.from, at.length);
+    describePlain(this.#before, before);
+    describePlain(this.#after, after);
+    this.#note(keys, at);
+  }
+
+  noteObject(at: KeyAt, before: StoredObject, after: StoredObject): void {
+    const keys = this.#byKeyspace[at.keyspace];
+    if (keys === undefined || keys.limit.bytes === 0) return;
+    this.#before.key.pointAt(at.key);
+    this.#after.key.pointAt(at.key);
+    describeObject(this.#before, before);
+    describeObject(this.#after, after);
+    this.#note(keys, at);
+  }
+
+  /** Answers the node with the number `asker`, once the settings that it has sent are durable. */
+  answer(request: UsageRequest, asker: number): MaybePromise<UsageReply> {
+    const { clock, view } = this.#context;
+    this.#merge(request);
+    this.#update();
+    const reply: UsageReply = {
+      kind: 'usage',
+      registers: this.#settings.registers,
+      accesses: this.#exchange.takeAccesses(view.memberNumbered(asker)),
+      usages: this.#all.filter(({ limit }) => limit.bytes > 0).map((keys) => keys.report()),
+      probed: request.probe ? this.#table?.lookUp(request.probe, clock.monotonicMs()) : undefined,
+    };
+    return thenOrNow(this.#save(), () => reply);
+  }
+
+  #note(keys: LimitedKeys, { keyspace, slot }: { keyspace: KeyspaceNumber; slot: Slot }): void {
+    keys.note(keyspace, slot, this.#before, this.#after);
+    this.#exchange.noteActivity();
+  }
+
+  async #awaitEviction(keys: LimitedKeys): Promise<KvorumError | undefined> {
+    const { clock } = this.#context;
+    const endMs = clock.monotonicMs() + ROOM_MS;
+    while (!keys.admitWaiting()) {
+      if (clock.monotonicMs() >= endMs) return EVICTION_IS_BEHIND;
+      await new Promise<void>((resolve) => void clock.after(ROOM_POLL_MS, resolve));
+      await this.#exchange.refresh();
+    }
+    return undefined;
+  }
+
+  #refreshWithin(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = this.#context.clock.after(ms, resolve);
+      this.#exchange.refresh().then(() => {
+        timer.cancel();
+        resolve();
+      });
+    });
+  }
+
+  #merge({ registers, accesses }: UsageRequest | UsageReply): void {
+    if (this.#settings.merge(registers)) this.#applySettings();
+    const nowMs = this.#context.clock.monotonicMs();
+    for (let at = 0; at < accesses.length; at += 4) {
+      this.#table?.record(accesses.readUInt32BE(at), nowMs);
+    }
+  }
+
+  /** A failure is logged, and every later exchange tries again. */
+  #save(): Promise<void> | undefined {
+    return this.#settings.whenSaved()?.catch((error) => {
+      if (!(error instanceof KvorumError)) throw error;
+      this.#context.log.warn('size limit not saved', { why: error.message });
+    });
+  }
+
+  #applySettings(): void {
+    if (this.#isClosed) return;
+    const { engine, log, random, replica } = this.#context;
+    const { limit, registers } = this.#settings;
+    this.#shared.limit = this.#shared.keyspaces.length > 0 ? limit : NO_SIZE_LIMIT;
+    const policies = this.#all.map((keys) => keys.limit.policy);
+    const isLimited = this.#all.some((keys) => keys.limit.bytes > 0);
+    if (this.#all.some((keys) => keys.recordsAccesses)) {
+      this.#table ??= new AccessTable(engine.memory.indexBytesMax / 2, random);
+      this.#table.countsFrequency = policies.some((policy) => policy.endsWith('lfu'));
+    } else this.#table = undefined;
+    this.isOn = isLimited || this.#table !== undefined;
+    replica.reportSizesTo(isLimited ? this : undefined);
+    if (!this.isOn && registers.length === 0) return;
+    const from = registers.length > 0 ? 'CONFIG SET' : 'the configuration';
+    log.info('size limit', { maxmemory: limit.bytes, policy: limit.policy, from });
+    this.#reconciledSequence = -1;
+    this.#leadersTag = '';
+    this.#update();
+    this.#exchange.noteActivity();
+  }
+
+  /** Brings the ledgers up to date with the leaders of the slots and with the engine. */
+  #update(): void {
+    const { engine, view } = this.#context;
+    const limited = this.#all.filter(({ limit }) => limit.bytes > 0);
+    let tag = `${view.epoch} `;
+    for (let member = 0; member < view.memberCount; member++) tag += view.isAlive(member) ? 1 : 0;
+    if (tag !== this.#leadersTag) for (const keys of limited) keys.followLeaders();
+    this.#leadersTag = tag;
+    const sequence = engine.lastSequence();
+    if (sequence !== this.#reconciledSequence) for (const keys of limited) keys.reconcile();
+    this.#reconciledSequence = sequence;
+  }
+
+  #beginRound(): (usages: readonly Usage[]) => void {
+    this.#update();
+    this.#save();
+    const ledgers = this.#all.reduce((sum, keys) => sum + keys.ledgerCount, 0);
+    const bytes = (this.#table?.bytes ?? 0) + this.#budget.usedBytes + ledgers * LEDGER_BYTES;
+    this.#context.engine.memory.setUsage('eviction', bytes);
+    const begun = this.#all.map((keys) => [keys, keys.beginExchange()] as const);
+    return (usages) => {
+      for (const [keys, state] of begun) {
+        keys.takeReports(
+          usages.filter(({ scope }) => scope === keys.scope),
+          state,
+        );
+      }
+    };
+  }
+
+  /** Right after a start a node would take itself for the leader of all its slots. */
+  #mayEvict(): boolean {
+    const { view } = this.#context;
+    let isAlone = true;
+    for (let member = 0; member < view.memberCount; member++) {
+      if (member === view.self || !view.isPresent(member)) continue;
+      if (view.isUnknown(member)) return false;
+      if (view.isAlive(member)) isAlone = false;
+    }
+    return this.#exchange.isInformed || isAlone;
+  }
+}

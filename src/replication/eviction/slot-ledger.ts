@@ -1,0 +1,295 @@
+// Counts the bytes of the live keys of one keyspace on this node, by slot. Every write adds its
+// difference. What no write reports is found by measuring the slot again:
+//
+// - Keys expire. The ledger knows the next expiry of each slot.
+// - Keys are from before the start, or slots are dropped or copied as a whole. Then the number of
+//   keys that the ledger expects differs from the count of the engine.
+//
+// Invariant: apart from expired keys, a slot that waits to be measured counts no more than it
+// holds. So a restart or a flush never causes an eviction.
+
+import { KvorumError } from '../../base/errors.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { millisOf } from '../../causality/hybrid-clock.ts';
+import { decodeObject } from '../../causality/object-format.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
+import type { StoredObject } from '../../causality/siblings.ts';
+import type { ScanRange } from '../../storage/engine.ts';
+import type { BaseContext } from '../context.ts';
+import { KEY_OVERHEAD_BYTES } from '../protocol/size-limit.ts';
+import { hashKey } from './access-table.ts';
+import { KeyFacts, KeyLists, type ListBudget } from './key-lists.ts';
+
+/** Receives each live key of a slot. The facts are valid during the call. */
+export type KeyVisitor = (facts: KeyFacts) => void;
+
+const NEVER = Number.POSITIVE_INFINITY;
+const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024, isSoundOnly: true };
+/** A larger slot that is written to during its scan is not scanned again for that reason. */
+const RESCANNED_KEYS_MAX = 1_000;
+/** Work is counted in keys read from a list. These are the costs of a scan in that unit. */
+const SCAN_WORK = 64;
+const ENTRY_WORK = 4;
+const BYTES_PER_WORK = 1024;
+/** Pause before a slot that could not be read is tried again. */
+const RETRY_MS = 10_000;
+
+/** Memory of a ledger without its lists. */
+export const LEDGER_BYTES = SLOT_COUNT * (4 * 8 + 4 + 1);
+
+/** Sets the facts that a copy determines. With siblings, the key lives as long as any of them. */
+export function describeObject(facts: KeyFacts, { siblings }: StoredObject): void {
+  let [bytes, writtenMs, expiresAt] = [0, 0, 0];
+  for (const sibling of siblings) {
+    if (sibling.isTombstone) continue;
+    bytes += sibling.value.length + (bytes === 0 ? facts.key.length + KEY_OVERHEAD_BYTES : 0);
+    writtenMs = Math.max(writtenMs, millisOf(sibling.time));
+    expiresAt = Math.max(expiresAt, sibling.expiresAt || NEVER);
+  }
+  facts.bytes = bytes;
+  facts.writtenMs = writtenMs;
+  facts.expiresAt = expiresAt === NEVER ? 0 : expiresAt;
+}
+
+export function describePlain(facts: KeyFacts, copy: PlainObject | undefined): void {
+  const isLive = copy !== undefined && !copy.isTombstone;
+  facts.bytes = isLive ? facts.key.length + copy.valueLength + KEY_OVERHEAD_BYTES : 0;
+  facts.writtenMs = isLive ? millisOf(copy.time) : 0;
+  facts.expiresAt = isLive ? copy.expiresAt : 0;
+}
+
+export function hasExpired({ expiresAt }: KeyFacts, nowMs: number): boolean {
+  return expiresAt !== 0 && expiresAt <= nowMs;
+}
+
+/** The result of measuring a slot. */
+class Tally {
+  bytes = 0;
+  volatileBytes = 0;
+  nextExpiry = NEVER;
+  keys = 0;
+
+  add({ bytes, expiresAt }: KeyFacts): void {
+    this.keys += 1;
+    this.bytes += bytes;
+    if (expiresAt === 0) return;
+    this.volatileBytes += bytes;
+    this.nextExpiry = Math.min(this.nextExpiry, expiresAt);
+  }
+}
+
+export class SlotLedger {
+  readonly keyspace: KeyspaceNumber;
+  /** Sums over the slots that this node leads. */
+  readonly led = { bytes: 0, volatileBytes: 0 };
+  readonly #context: BaseContext;
+  readonly #lists: KeyLists;
+  readonly #bytes = new Float64Array(SLOT_COUNT);
+  readonly #volatileBytes = new Float64Array(SLOT_COUNT);
+  /** From this time on the slot needs to be measured; 0 if its content is unknown. */
+  readonly #dueAt = new Float64Array(SLOT_COUNT).fill(NEVER);
+  /** Keys that had expired by this time are not counted. */
+  readonly #measuredAt: Float64Array;
+  /** What Engine.countOf() returns unless the slot was changed without a report. */
+  readonly #expectedKeys = new Int32Array(SLOT_COUNT);
+  readonly #isLed = new Uint8Array(SLOT_COUNT);
+  /** No counted key expires before this time. */
+  #nextExpiry = NEVER;
+  readonly #facts = new KeyFacts();
+  readonly #plain = new PlainObject();
+  /** The slot that is being scanned, and whether it has changed since the scan began. */
+  readonly #scanning = { slot: -1, hasChanged: false };
+
+  constructor(context: BaseContext, keyspace: KeyspaceNumber, budget: ListBudget) {
+    this.keyspace = keyspace;
+    this.#context = context;
+    this.#lists = new KeyLists(budget);
+    this.#measuredAt = new Float64Array(SLOT_COUNT).fill(context.view.wallMs());
+  }
+
+  close(): void {
+    this.#lists.dropAll();
+    this.#isLed.fill(0);
+  }
+
+  isLed(slot: Slot): boolean {
+    return this.#isLed[slot] === 1;
+  }
+
+  bytesOf(slot: Slot): number {
+    return Math.max(0, this.#bytes[slot] as number);
+  }
+
+  /** Whether the slot holds expired keys, or has changed without a report. */
+  isDue(slot: Slot, nowMs: number): boolean {
+    const dueAt = this.#dueAt[slot] as number;
+    // Only the leader needs to know what has expired.
+    return dueAt === 0 || (dueAt <= nowMs && this.isLed(slot));
+  }
+
+  isUnknown(slot: Slot): boolean {
+    return this.#dueAt[slot] === 0;
+  }
+
+  /** Records a write. Returns by how many bytes the slot has grown. */
+  note(slot: Slot, before: KeyFacts, after: KeyFacts): number {
+    if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
+    const isEmpty = this.#expectedKeys[slot] === 0 && !this.isUnknown(slot);
+    if (isEmpty && this.isLed(slot) && slot !== this.#scanning.slot) this.#lists.begin(slot);
+    (this.#expectedKeys[slot] as number) += Math.sign(after.bytes) - Math.sign(before.bytes);
+    const measuredAt = this.#measuredAt[slot] as number;
+    const removed = hasExpired(before, measuredAt) ? 0 : before.bytes;
+    const added = hasExpired(after, measuredAt) ? 0 : after.bytes;
+    const volatileGrowth = (after.expiresAt && added) - (before.expiresAt && removed);
+    const bytes = (this.#bytes[slot] as number) + added - removed;
+    this.#set(slot, bytes, (this.#volatileBytes[slot] as number) + volatileGrowth);
+    if (added > 0 && after.expiresAt !== 0) {
+      this.#dueAt[slot] = Math.min(this.#dueAt[slot] as number, after.expiresAt);
+      this.#nextExpiry = Math.min(this.#nextExpiry, after.expiresAt);
+    }
+    if (this.#lists.has(slot)) {
+      after.hash = hashKey(this.keyspace, after.key);
+      if (added === 0) after.bytes = 0;
+      this.#lists.update(slot, after);
+    }
+    return added - removed;
+  }
+
+  /** Takes the present leaders of the slots. */
+  followLeaders(): void {
+    const { view } = this.#context;
+    const keyspace = view.keyspace(this.keyspace);
+    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+      const isLed = view.leader(keyspace, slot) === view.self;
+      if (isLed === this.isLed(slot)) continue;
+      this.#addToSums(slot, -1);
+      this.#isLed[slot] = isLed ? 1 : 0;
+      this.#addToSums(slot, 1);
+      this.#lists.drop(slot);
+    }
+  }
+
+  /** Finds the slots that have changed without a report. Returns whether there are any. */
+  reconcile(): boolean {
+    const { engine } = this.#context;
+    let hasFound = false;
+    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+      const keys = engine.countOf(this.keyspace, slot);
+      const expected = this.#expectedKeys[slot] as number;
+      if (keys === expected) continue;
+      if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
+      if (keys < expected || keys === 0) this.#set(slot, 0, 0);
+      this.#expectedKeys[slot] = keys;
+      this.#dueAt[slot] = keys === 0 ? NEVER : 0;
+      this.#lists.drop(slot);
+      hasFound = true;
+    }
+    return hasFound;
+  }
+
+  /** Stops counting the expired keys of slots that have lists, up to `workMax` of work. */
+  dropExpired(workMax: number): void {
+    const nowMs = this.#context.view.wallMs();
+    if (nowMs < this.#nextExpiry) return;
+    let [work, nextExpiry] = [0, NEVER];
+    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+      const isDue = (this.#dueAt[slot] as number) <= nowMs && slot !== this.#scanning.slot;
+      if (isDue && work < workMax && this.#lists.has(slot)) work += this.#readList(slot);
+      nextExpiry = Math.min(nextExpiry, this.#dueAt[slot] as number);
+    }
+    this.#nextExpiry = nextExpiry;
+  }
+
+  /**
+   * Counts the slot again, and shows its live keys to `visit`. Returns the work that this took, in
+   * keys of a list. Only one call may be in progress. Never rejects for a failing disk.
+   */
+  measure(slot: Slot, visit?: KeyVisitor): number | Promise<number> {
+    return this.#lists.has(slot) ? this.#readList(slot, visit) : this.#scan(slot, visit);
+  }
+
+  #readList(slot: Slot, visit?: KeyVisitor): number {
+    const nowMs = this.#context.view.wallMs();
+    const tally = new Tally();
+    this.#lists.filter(slot, (facts) => {
+      if (hasExpired(facts, nowMs)) return false;
+      tally.add(facts);
+      visit?.(facts);
+      return true;
+    });
+    this.#settle(slot, tally, nowMs);
+    return 1 + tally.keys;
+  }
+
+  async #scan(slot: Slot, visit: KeyVisitor | undefined): Promise<number> {
+    const { engine, view } = this.#context;
+    const { keyspace } = this;
+    const nowMs = view.wallMs();
+    const [tally, facts, scanning] = [new Tally(), this.#facts, this.#scanning];
+    let work = SCAN_WORK;
+    Object.assign(scanning, { slot, hasChanged: false });
+    if (this.isLed(slot)) this.#lists.begin(slot);
+    try {
+      let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
+      while (range !== undefined) {
+        const found = engine.scan(range, PAGE);
+        const page = found instanceof Promise ? await found : found;
+        for (const { key, value } of page.entries) {
+          work += ENTRY_WORK + value.length / BYTES_PER_WORK;
+          this.#describe(key, value);
+          if (facts.bytes === 0 || hasExpired(facts, nowMs)) continue;
+          facts.hash = hashKey(keyspace, facts.key);
+          tally.add(facts);
+          this.#lists.update(slot, facts);
+          visit?.(facts);
+        }
+        range = page.next;
+        if (range !== undefined) await this.#yield();
+      }
+      this.#settle(slot, tally, nowMs);
+      this.#expectedKeys[slot] = engine.countOf(keyspace, slot);
+      if (scanning.hasChanged && tally.keys <= RESCANNED_KEYS_MAX) this.#dueAt[slot] = 0;
+    } catch (error) {
+      // The disk is damaged, which other parts report and repair, or the node is closing.
+      if (!(error instanceof KvorumError)) throw error;
+      scanning.hasChanged = true;
+      this.#dueAt[slot] = nowMs + RETRY_MS;
+    }
+    if (scanning.hasChanged) this.#lists.drop(slot);
+    scanning.slot = -1;
+    return work;
+  }
+
+  #yield(): Promise<void> {
+    return new Promise((resolve) => void this.#context.clock.after(0, resolve));
+  }
+
+  #describe(key: Buffer, object: Buffer): void {
+    this.#facts.key.pointAt(key);
+    if (this.#plain.read(object, 0, object.length)) describePlain(this.#facts, this.#plain);
+    else describeObject(this.#facts, decodeObject(object));
+  }
+
+  #settle(slot: Slot, { bytes, volatileBytes, nextExpiry }: Tally, nowMs: number): void {
+    this.#set(slot, bytes, volatileBytes);
+    this.#dueAt[slot] = nextExpiry;
+    this.#nextExpiry = Math.min(this.#nextExpiry, nextExpiry);
+    this.#measuredAt[slot] = nowMs;
+  }
+
+  #set(slot: Slot, bytes: number, volatileBytes: number): void {
+    this.#addToSums(slot, -1);
+    this.#bytes[slot] = bytes;
+    this.#volatileBytes[slot] = volatileBytes;
+    this.#addToSums(slot, 1);
+  }
+
+  /** Deleting keys from before the start can make the figures of a slot negative. */
+  #addToSums(slot: Slot, sign: 1 | -1): void {
+    if (!this.isLed(slot)) return;
+    const bytes = this.bytesOf(slot);
+    const volatileBytes = Math.max(0, this.#volatileBytes[slot] as number);
+    this.led.bytes += sign * bytes;
+    this.led.volatileBytes += sign * Math.min(bytes, volatileBytes);
+  }
+}

@@ -1,0 +1,141 @@
+// Exchanges with the other live nodes what size limits need: the settings, the usage of the slots
+// that each node leads, and the accesses that each node has seen to keys of the other one. A node
+// asks all others in rounds: often while clients are active, and on demand before it refuses a
+// write or evicts. A cluster that never had a limit sends nothing.
+
+import { ByteWriter } from '../../base/bytes.ts';
+import type { Timer } from '../../host/host.ts';
+import type { ReplicationContext } from '../context.ts';
+import type { MemberIndex } from '../protocol/cluster-view.ts';
+import type { LimitRegister, Usage, UsageReply } from '../protocol/usage-messages.ts';
+
+export interface ExchangeListener {
+  registers(): readonly LimitRegister[];
+  /** Called when a round begins. The result is called with the others' usage when it ends. */
+  beginRound(): (usages: readonly Usage[]) => void;
+  /** Merges the settings and the accesses of a reply. */
+  onReply(reply: UsageReply): void;
+}
+
+const IDLE_MS = 1_000;
+/** Interval of rounds while clients are active. It grows in large clusters, where all ask all. */
+const ACTIVE_MS = 50;
+const ACTIVE_MS_PER_MEMBER = 8;
+/** Rounds stay frequent for this long after the last activity, until evictions have settled. */
+const ACTIVE_FOR_MS = 500;
+/** A round goes on without a member that takes longer, and uses its previous report. */
+const ANSWER_MS = 500;
+/** Accesses that wait for one member: 65,536. Further ones are dropped. */
+const OUTBOX_BYTES_MAX = 256 * 1024;
+const NO_ACCESSES = Buffer.alloc(0);
+
+export class UsageExchange {
+  /** Whether this node has had the settings of another node since it started, or is alone. */
+  isInformed = false;
+  readonly #context: ReplicationContext;
+  readonly #listener: ExchangeListener;
+  readonly #outboxes: (ByteWriter | undefined)[] = [];
+  readonly #reports = new Map<MemberIndex, readonly Usage[]>();
+  #isRunning = false;
+  /** Resolves at the end of the next round that begins. */
+  #next: PromiseWithResolvers<void> | undefined;
+  #timer: Timer | undefined;
+  #wasActive = false;
+  #activeUntilMs = 0;
+  #isClosed = false;
+
+  constructor(context: ReplicationContext, listener: ExchangeListener) {
+    this.#context = context;
+    this.#listener = listener;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    this.#next?.resolve();
+  }
+
+  /** Starts the rounds if they are not running, and makes them frequent. */
+  noteActivity(): void {
+    if (this.#wasActive) return;
+    this.#wasActive = true;
+    const isIdle = this.#context.clock.monotonicMs() >= this.#activeUntilMs;
+    if (isIdle && !this.#isRunning && this.#next === undefined) this.#schedule(0);
+  }
+
+  /** Resolves when a round that begins after this call has ended. Never rejects. */
+  refresh(): Promise<void> {
+    if (this.#isClosed) return Promise.resolve();
+    if (this.#next === undefined) {
+      this.#next = Promise.withResolvers();
+      if (!this.#isRunning) this.#schedule(0);
+    }
+    return this.#next.promise;
+  }
+
+  queueAccess(member: MemberIndex, hash: number): void {
+    const outbox = (this.#outboxes[member] ??= new ByteWriter());
+    if (outbox.length < OUTBOX_BYTES_MAX) outbox.u32(hash);
+  }
+
+  takeAccesses(member: MemberIndex | undefined): Buffer {
+    const outbox = member === undefined ? undefined : this.#outboxes[member];
+    if (outbox === undefined || outbox.length === 0) return NO_ACCESSES;
+    const accesses = outbox.copy();
+    outbox.clear();
+    return accesses;
+  }
+
+  /** Exchanges with one member; undefined if it does not answer. See UsageRequest.probe. */
+  async ask(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
+    const { peers } = this.#context;
+    if (peers.supports(member, 'size-limits') !== true) return undefined;
+    const [registers, accesses] = [this.#listener.registers(), this.takeAccesses(member)];
+    const request = { kind: 'exchange-usage', registers, accesses, probe } as const;
+    return await new Promise((resolve) => {
+      peers.ask([member], {
+        ...{ request, budgetMs: ANSWER_MS },
+        onAnswer: (_, answer) => {
+          if (answer.kind !== 'usage' || this.#isClosed) return resolve(undefined);
+          // At once, because the accesses are a view of the frame.
+          this.#listener.onReply(answer);
+          this.#reports.set(member, answer.usages);
+          this.isInformed = true;
+          resolve(answer);
+        },
+      });
+    });
+  }
+
+  #schedule(ms: number): void {
+    this.#timer?.cancel();
+    if (!this.#isClosed) this.#timer = this.#context.clock.after(ms, () => this.#runRound());
+  }
+
+  async #runRound(): Promise<void> {
+    const { clock, view } = this.#context;
+    const waiting = this.#next;
+    this.#next = undefined;
+    this.#isRunning = true;
+    const endRound = this.#listener.beginRound();
+    const members = Array.from({ length: view.memberCount }, (_, member) => member);
+    const present = members.filter((member) => member !== view.self && view.isPresent(member));
+    const alive = present.filter((member) => view.isAlive(member));
+    for (const member of members) {
+      if (alive.includes(member)) continue;
+      this.#reports.delete(member);
+      this.#outboxes[member] = undefined;
+    }
+    if (present.length === 0) this.isInformed = true;
+    await Promise.all(alive.map((member) => this.ask(member)));
+    if (!this.#isClosed) endRound([...this.#reports.values()].flat());
+    this.#isRunning = false;
+    waiting?.resolve();
+    const nowMs = clock.monotonicMs();
+    if (this.#wasActive) this.#activeUntilMs = nowMs + ACTIVE_FOR_MS;
+    this.#wasActive = false;
+    const activeMs = Math.max(ACTIVE_MS, ACTIVE_MS_PER_MEMBER * alive.length);
+    const pauseMs = nowMs < this.#activeUntilMs ? activeMs : Math.max(activeMs, IDLE_MS);
+    this.#schedule(this.#next === undefined ? pauseMs : 0);
+  }
+}

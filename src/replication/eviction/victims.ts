@@ -1,0 +1,98 @@
+// Chooses the keys to evict. A hand moves through the slots that this node leads, which are a
+// random sample of the keys because slots follow from a hash. Of each sample, the fraction
+// 1 / `maxmemory-samples` with the lowest rank becomes candidates, lowest first.
+
+import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { BaseContext } from '../context.ts';
+import type { KeyAt } from '../protocol/messages.ts';
+import type { EvictionPolicy, SizeLimit } from '../protocol/size-limit.ts';
+import { type AccessTable, frequencyRank, withWrite } from './access-table.ts';
+import type { KeyFacts } from './key-lists.ts';
+import type { SlotLedger } from './slot-ledger.ts';
+
+export interface Candidate extends KeyAt {
+  readonly hash: number;
+  readonly bytes: number;
+  readonly writtenMs: number;
+  /** Monotonic time of the choice. */
+  readonly chosenMs: number;
+  readonly rank: number;
+}
+
+/** A sample ends after so much work (SlotLedger.measure), which takes a few milliseconds. */
+const SAMPLE_WORK = 16_384;
+/** Slots with large values or many tombstones take more work, since a sample needs this many. */
+const SAMPLE_KEYS_MIN = 256;
+/** Bounds the memory for one slot with very many keys. */
+const CANDIDATES_MAX = 4_096;
+
+export function isEvictable(policy: EvictionPolicy, { expiresAt }: KeyFacts): boolean {
+  return policy.startsWith('allkeys') || (policy !== 'noeviction' && expiresAt !== 0);
+}
+
+export class VictimSampler {
+  readonly #context: BaseContext;
+  /** The next position of the hand: slot × number of ledgers + index of the ledger. */
+  #hand = 0;
+
+  constructor(context: BaseContext) {
+    this.#context = context;
+  }
+
+  /** The candidates of the next sample, the best victim last. Empty if no key can be evicted. */
+  async sample(
+    ledgers: readonly SlotLedger[],
+    { policy, samples }: SizeLimit,
+    table: AccessTable | undefined,
+  ): Promise<Candidate[]> {
+    const { clock } = this.#context;
+    const positions = SLOT_COUNT * ledgers.length;
+    const chosenMs = clock.monotonicMs();
+    const rankOf = this.#ranking(policy, table);
+    let found: Candidate[] = [];
+    let rankMax = Number.POSITIVE_INFINITY;
+    let [keys, work, workAtPause] = [0, 0, 0];
+    for (let step = 0; step < positions && (work < SAMPLE_WORK || keys < SAMPLE_KEYS_MIN); step++) {
+      const position = this.#hand % positions;
+      this.#hand = position + 1;
+      const ledger = ledgers[position % ledgers.length] as SlotLedger;
+      const slot = Math.floor(position / ledgers.length) as Slot;
+      if (!ledger.isLed(slot) || ledger.bytesOf(slot) === 0) continue;
+      const { keyspace } = ledger;
+      const measured = ledger.measure(slot, (facts) => {
+        if (!isEvictable(policy, facts)) return;
+        keys += 1;
+        const rank = rankOf(facts);
+        if (rank >= rankMax) return;
+        const { hash, bytes, writtenMs } = facts;
+        const key = Buffer.from(facts.key.view());
+        found.push({ keyspace, slot, key, hash, bytes, writtenMs, chosenMs, rank });
+        if (found.length < 2 * CANDIDATES_MAX) return;
+        found = lowest(found, CANDIDATES_MAX);
+        rankMax = (found.at(-1) as Candidate).rank;
+      });
+      work += measured instanceof Promise ? await measured : measured;
+      if (work - workAtPause < SAMPLE_WORK) continue;
+      workAtPause = work;
+      await new Promise<void>((resolve) => void clock.after(0, resolve));
+    }
+    return lowest(found, Math.min(CANDIDATES_MAX, Math.ceil(keys / samples))).reverse();
+  }
+
+  /** Ranks refer to the moment at which the sample began, however long it takes. */
+  #ranking(policy: EvictionPolicy, table: AccessTable | undefined): (facts: KeyFacts) => number {
+    const { clock, random, view } = this.#context;
+    if (policy.endsWith('random')) return () => random.u32();
+    if (policy === 'volatile-ttl') return ({ expiresAt }) => expiresAt;
+    const [startMs, wallMs] = [clock.monotonicMs(), view.wallMs()];
+    const isLfu = policy.endsWith('lfu');
+    return ({ hash, writtenMs }) => {
+      const accesses = withWrite(table?.lookUp(hash, startMs), wallMs - writtenMs);
+      return isLfu ? frequencyRank(accesses) : -accesses.idleMs;
+    };
+  }
+}
+
+function lowest(candidates: Candidate[], count: number): Candidate[] {
+  return candidates.sort((a, b) => a.rank - b.rank).slice(0, count);
+}

@@ -1,0 +1,42 @@
+// The file `size-limit`, which keeps what CONFIG SET has changed of `maxmemory` and its policy:
+//
+//   magic "KVSL" u32 · format u32 · content · crc32 u32 of everything before
+//
+// The caller defines the content. The file is replaced as a whole; earlier releases ignore it.
+
+import { ByteWriter } from '../base/bytes.ts';
+import { crc32 } from '../base/checksum.ts';
+import { KvorumError } from '../base/errors.ts';
+import type { Disk } from '../host/host.ts';
+import { checkFormat } from './storage-errors.ts';
+import { readWhole, replaceWhole } from './whole-file.ts';
+
+export const LIMIT_NAME = 'size-limit';
+const FORMAT = 1;
+/** "KVSL". */
+const MAGIC = 0x4b56534c;
+const HEAD_BYTES = 8;
+
+/** Resolves with undefined if there is no file. Rejects with CORRUPTION or NEWER_FORMAT. */
+export async function readLimitFile(disk: Disk): Promise<Buffer | undefined> {
+  const bytes = await readWhole(disk, LIMIT_NAME);
+  if (bytes === undefined) return undefined;
+  const body = bytes.subarray(0, -4);
+  const isSound = body.length >= HEAD_BYTES && crc32(body) === bytes.readUInt32BE(body.length);
+  if (!isSound || body.readUInt32BE(0) !== MAGIC) {
+    const fix = 'Delete that file. The node gets the settings from the others, or by CONFIG SET.';
+    throw new KvorumError('CORRUPTION', `${LIMIT_NAME} in the data directory is damaged`, fix);
+  }
+  checkFormat(LIMIT_NAME, body.readUInt32BE(4), FORMAT);
+  return body.subarray(HEAD_BYTES);
+}
+
+/** The content is durable when the promise resolves. */
+export function writeLimitFile(disk: Disk, content: Buffer): Promise<void> {
+  const writer = new ByteWriter(64);
+  writer.u32(MAGIC);
+  writer.u32(FORMAT);
+  writer.raw(content);
+  writer.u32(crc32(writer.view()));
+  return replaceWhole(disk, LIMIT_NAME, writer.copy());
+}
