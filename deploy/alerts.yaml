@@ -108,8 +108,8 @@ groups:
         for: 2d
         labels: { severity: warning }
         annotations:
-          summary: Deleted keys take space, because {{ $labels.node }} is away.
-          remedy: Start that node, or declare it lost.
+          summary: Deleted keys take space, because {{ $labels.node }} is away or not upgraded.
+          remedy: Start or upgrade that node, or declare it lost.
           docs: docs/growing.md#a-dead-node-is-replaced
       - alert: KvorumOverloaded
         expr: sum by (job, instance) (rate(kvorum_requests_refused_total[5m])) > 0

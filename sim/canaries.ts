@@ -230,7 +230,7 @@ interface Tampering {
 }
 
 /** Changes messages that the node receives (`hear`) or sends (`say`). */
-function tampering(host: Host, { hear, say }: Tampering): Host {
+export function tampering(host: Host, { hear, say }: Tampering): Host {
   const heard = (receiver: Receiver): Receiver => ({
     onFrame: (frame, from) => receiver.onFrame(changed(frame, hear), from),
     onLost: (peer) => receiver.onLost(peer),
@@ -282,7 +282,7 @@ function withoutHint(message: Message): Message {
 }
 
 function withoutRound(message: Message): Message {
-  if (message.kind !== 'request' || message.request.kind !== 'open-round') return message;
+  if (message.kind !== 'request' || message.request.kind !== 'open-purge') return message;
   const { keyspace } = message.request;
   const slots = Buffer.alloc(SLOT_COUNT / 8);
   return { ...message, request: { kind: 'count-keys', keyspace, slots } };

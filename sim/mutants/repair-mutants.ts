@@ -103,8 +103,38 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a watermark is raised over keys that were not made equal',
     file: 'src/replication/tombstone-gc/purge-round.ts',
-    text: 'if (opened === undefined || !(await this.#sync(opened))) return false;',
-    becomes: 'if (opened === undefined) return false;',
+    text: 'await new SnapshotComparison(this.#dependencies, keyspace, others).run(slots);',
+    becomes: 'new Set(slots);',
+  },
+  {
+    name: 'keys that change during a comparison of snapshots are not exchanged',
+    file: 'src/replication/anti-entropy/snapshot-comparison.ts',
+    text: 'uneven.push(...keys);',
+    becomes: '',
+  },
+  {
+    name: 'a snapshot does not record how the digest of a key changes',
+    file: 'src/replication/anti-entropy/digest-snapshots.ts',
+    text: 'changed.high ^= digestHigh;',
+    becomes: '',
+  },
+  {
+    name: 'copies that a new watermark has widened are found only by a scan',
+    file: 'src/replication/anti-entropy/digest-snapshots.ts',
+    text: '[...snapshot.changes.values(), ...widened]',
+    becomes: '[...snapshot.changes.values()]',
+  },
+  {
+    name: 'a watermark covers the dots of a fallback coordinator that still has hints',
+    file: 'src/replication/tombstone-gc/round-member.ts',
+    text: 'else if (!(await hints.isAny(slot))) confirmed',
+    becomes: 'else confirmed',
+  },
+  {
+    name: 'a dead key that the index has no room for is never purged',
+    file: 'src/replication/replica/dead-slots.ts',
+    text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
+    becomes: '',
   },
   {
     name: 'a watermark covers writes that its primaries have not made yet',
@@ -122,8 +152,8 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a restart forgets which slots have deleted keys',
     file: 'src/replication/replica/dead-slots.ts',
-    text: '    this.#add(at, sinceMs, 0);\n',
-    becomes: '    if (sinceMs < 0) this.#add(at, sinceMs, 0);\n',
+    text: 'this.#add(at, sinceMs).index.unindexedFromMs = 0;',
+    becomes: 'this.#add(at, sinceMs);',
   },
   {
     name: 'a flush raises no watermark',

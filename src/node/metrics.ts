@@ -9,7 +9,7 @@ import type { HedgeCounters } from '../replication/read/hedger.ts';
 import type { ReadCounters } from '../replication/read/quorum-reader.ts';
 import type { ObjectCounters } from '../replication/replica/copy-writer.ts';
 import type { HintCounters, PendingHints } from '../replication/replica/hint-book.ts';
-import type { PurgeCounters } from '../replication/tombstone-gc/purge-round.ts';
+import type { PurgeCounters } from '../replication/tombstone-gc/eraser.ts';
 import type { EngineStats } from '../storage/engine.ts';
 import type { PeerCounters } from './remote-peers.ts';
 import type { MemberHealth } from './store.ts';

@@ -37,7 +37,8 @@ import { Replica } from '../replication/replica/replica.ts';
 import { Responder } from '../replication/responder.ts';
 import { SlotTraffic } from '../replication/slot-traffic.ts';
 import { FlushMember, flushKeyspace } from '../replication/tombstone-gc/flush-round.ts';
-import { type Ask, RoundMember } from '../replication/tombstone-gc/purge-round.ts';
+import type { Ask } from '../replication/tombstone-gc/purge-round.ts';
+import { RoundMember } from '../replication/tombstone-gc/round-member.ts';
 import { TombstoneCollector } from '../replication/tombstone-gc/tombstone-collector.ts';
 import { GrowingEdits } from '../replication/write/growing-edits.ts';
 import { slotOf } from '../ring/slot.ts';
@@ -234,7 +235,8 @@ export class Node implements Store {
     this.backup = new Backup(context, this.#ask, (request) => this.write(request));
     this.#tombstoneCollector = new TombstoneCollector(context, {
       ask: this.#ask,
-      counters: this.#rounds.counters,
+      member: this.#rounds,
+      snapshots: comparison.snapshots,
       restMs: options.purgeRestMs ?? PURGE_REST_MS,
     });
     startExpiryHorizon(loaded, map.time, options.expiryGraceMs);

@@ -625,7 +625,7 @@ const OF_MANY_KEYS: ReadonlySet<Request['kind']> = new Set([
 /** Requests that change what is in a keyspace without the leader of the slot. */
 const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
   ...(['store-copy', 'store-many', 'store-hint', 'store-together'] as const),
-  ...(['open-round', 'begin-flush'] as const),
+  ...(['open-purge', 'begin-flush'] as const),
 ]);
 
 const BATCHES: ReadonlySet<Request['kind']> = new Set([

@@ -17,7 +17,7 @@ import { dropGivenUp } from '../replication/given-up-slots.ts';
 import { answerOf, type MemberIndex } from '../replication/protocol/cluster-view.ts';
 import type { Decree } from '../replication/protocol/decree-messages.ts';
 import type { Reply, TopologyReply, TopologyRequest } from '../replication/protocol/messages.ts';
-import type { RoundMember } from '../replication/tombstone-gc/purge-round.ts';
+import type { RoundMember } from '../replication/tombstone-gc/round-member.ts';
 import {
   type AgreedTopology,
   type ClusterMember,

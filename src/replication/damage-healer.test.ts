@@ -10,7 +10,7 @@ import { TermBook } from './linearizable/term-book.ts';
 import { DEFAULT_KEYSPACE } from './protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from './replica/purge-watermarks.ts';
 import { testContext } from './test-context.ts';
-import type { RoundMember } from './tombstone-gc/purge-round.ts';
+import type { RoundMember } from './tombstone-gc/round-member.ts';
 import { loadPurgeState } from './tombstone-gc/tombstone-collector.ts';
 
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 5 as Slot };
@@ -84,7 +84,13 @@ test('a dropped slot loses its watermark, also one that only a later start can r
     return { engine, ...(await server.settle(loadPurgeState(context))) };
   };
   const first = await start();
-  await server.settle(first.watermarks.raise(AT, [{ actor: actorOf(1, 1), counter: 7 }], 0));
+  await server.settle(
+    first.watermarks.raise(
+      AT.keyspace,
+      [{ ...AT, watermark: [{ actor: actorOf(1, 1), counter: 7 }] }],
+      0,
+    ),
+  );
   for (let n = 0; n < 10; n++) {
     await server.settle(first.engine.write([put(`k${n}`, 'v'.repeat(80))]).durable);
   }
@@ -118,7 +124,7 @@ for (const [hasKey, how, isKept] of [
     const base = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
     const { dead, watermarks } = await server.settle(loadPurgeState(base));
     const watermark = [{ actor: actorOf(1, 1), counter: 7 }];
-    await server.settle(watermarks.raise(AT, watermark, 0));
+    await server.settle(watermarks.raise(AT.keyspace, [{ ...AT, watermark }], 0));
     if (hasKey) engine.write([{ ...put('k', 'v'), ...AT, digest: { high: 1, low: 2 } }]);
     const context = testContext({ dead, engine, watermarks, expiring: { recount: () => {} } });
     const rounds = { leave: () => {} } as unknown as RoundMember;

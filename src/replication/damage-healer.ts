@@ -42,7 +42,7 @@ import type { KeyPosition } from './protocol/request.ts';
 import { HINTS_KEYSPACE } from './replica/hint-book.ts';
 import { PURGE_KEYSPACE } from './replica/purge-watermarks.ts';
 import { readableIn } from './replica/readable-entries.ts';
-import type { RoundMember } from './tombstone-gc/purge-round.ts';
+import type { RoundMember } from './tombstone-gc/round-member.ts';
 
 /** Interval between checks for damage. */
 const LOOK_MS = 1_000;

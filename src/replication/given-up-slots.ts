@@ -10,7 +10,7 @@ import { SlotSet } from '../base/slot-set.ts';
 import type { ReplicationContext } from './context.ts';
 import { dropSlots } from './damage-healer.ts';
 import type { Keyspace } from './protocol/keyspace.ts';
-import type { RoundMember } from './tombstone-gc/purge-round.ts';
+import type { RoundMember } from './tombstone-gc/round-member.ts';
 
 /**
  * Call this when all nodes that hold slots have taken the topology. Returns whether nothing is left

@@ -35,7 +35,7 @@ import type { GetOutcome, PlainRequests, WriteOutcome } from './protocol/request
 import type { UsageRequest } from './protocol/usage-messages.ts';
 import type { Merged } from './replica/replica.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
-import type { RoundMember } from './tombstone-gc/purge-round.ts';
+import { type RoundMember, refuseSingleSlotRound } from './tombstone-gc/round-member.ts';
 
 /** The parts of this node that other nodes ask. */
 export interface Services {
@@ -130,10 +130,17 @@ export class Responder {
         });
       case 'list-slots':
         return admission.run('scan', 0, () => listOwnKeys(this.#context, request));
-      case 'open-round':
+      case 'open-purge':
         return rounds.open(request);
-      case 'raise-watermark':
+      case 'raise-watermarks':
         return rounds.raise(request);
+      case 'snapshot-digests':
+      case 'list-changes':
+      case 'digest-keys':
+        return comparison.snapshots.answer(request);
+      case 'open-round':
+      case 'raise-watermark':
+        return refuseSingleSlotRound();
       case 'begin-flush':
         return flushes.begin(request);
       case 'flush':

@@ -207,7 +207,7 @@ test('an old copy is given up for a deletion that the other side has purged', as
   await pair.put(one, 'key');
   const at = { keyspace: KEYSPACE.number, slot: slotOf(Buffer.from('key')) };
   const purged = [{ actor: actorOf(9, 1), counter: 2 }];
-  await world.settle(two.context.watermarks.raise(at, purged, 1));
+  await world.settle(two.context.watermarks.raise(at.keyspace, [{ ...at, watermark: purged }], 1));
   const { result } = await pair.compare();
   equal(result.lacking.size, 0);
   equal(one.engine.countOf(KEYSPACE.number, at.slot), 0);

@@ -4,9 +4,12 @@
 // answer of a few bytes.
 //
 // A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
-// and only slots that differ both times are repaired. Digests can differ permanently although no
-// key does, because the two sides pruned their contexts at different places. Such a pair of digests
-// is remembered, and the slot is skipped until one of the two changes.
+// and only slots that differ both times are repaired. A slot that is written all the time always
+// differs, so the keys in flight are first taken out of its digests (snapshot-comparison.ts).
+//
+// Digests can differ permanently although no key does, because the two sides pruned their contexts
+// at different places. Such a pair of digests is remembered, and the slot is skipped until one of
+// the two changes.
 
 import { assert } from '../../base/assert.ts';
 import { fanOut } from '../../base/fan-out.ts';
@@ -27,6 +30,7 @@ import {
 } from '../protocol/hash-tree.ts';
 import { isPlainDatabase } from '../protocol/keyspace.ts';
 import type { BucketsRequest, CompareRequest, KeysRequest, Reply } from '../protocol/messages.ts';
+import { DigestSnapshots } from './digest-snapshots.ts';
 import { HandOver } from './hand-over.ts';
 import { answerToKeys, bucketDigests } from './key-fingerprints.ts';
 import { PacedWindow } from './paced-window.ts';
@@ -37,6 +41,7 @@ import {
   SLOTS_TOGETHER,
   SlotRepair,
 } from './slot-repair.ts';
+import { SnapshotComparison } from './snapshot-comparison.ts';
 
 export interface ComparisonCounters extends ExchangeCounters {
   readonly exchanges: number;
@@ -89,6 +94,9 @@ const GROUPS_AT_ONCE = 4;
  */
 const SLOTS_ASKED_MAX = 1_024;
 
+/** Reading a slot with more keys costs more than a comparison of snapshots. */
+const LARGE_SLOT_KEYS = 1_000;
+
 /** The slots that differ, each with its two digests in the form `ours theirs`. */
 type Differing = ReadonlyMap<Slot, string>;
 
@@ -110,6 +118,7 @@ export class Comparison {
   readonly sharing: SlotSharing;
   readonly syncTimes: SyncTimes;
   readonly handOver: HandOver;
+  readonly snapshots: DigestSnapshots;
   readonly #context: ReplicationContext;
   readonly #window = new PacedWindow();
   readonly #repair: SlotRepair;
@@ -125,6 +134,8 @@ export class Comparison {
     this.syncTimes = new SyncTimes(context.view, this.sharing);
     this.#repair = new SlotRepair(context, this.#window);
     this.handOver = new HandOver(context);
+    this.snapshots = new DigestSnapshots(context);
+    context.replica.onWidened = (at) => this.snapshots.noteWidened(at);
   }
 
   get counters(): ComparisonCounters {
@@ -146,6 +157,7 @@ export class Comparison {
   close(): void {
     this.#isClosed = true;
     this.#window.close();
+    this.snapshots.close();
   }
 
   /** Answers the digest request of another member that compares itself with this node. */
@@ -231,7 +243,35 @@ export class Comparison {
     onSlots?.({ slots: first.size - twice.length, keys: 0, bytes: 0 });
     const left = await this.#slotsLeftTo(compared, twice);
     const here = twice.filter(([slot]) => !left.has(slot));
-    return await this.#repairAll(compared, here, left);
+    const agreed = await this.#agreedDespiteWrites(compared, here, first);
+    if (agreed.size > 0) onSlots?.({ slots: agreed.size, keys: 0, bytes: 0 });
+    const rest = here.filter(([slot]) => !agreed.has(slot));
+    return await this.#repairAll(compared, rest, left);
+  }
+
+  /**
+   * The slots that differ only by writes in flight. It examines the slots that were written since
+   * the `first` comparison, and the slots that are too large to be read without need.
+   */
+  async #agreedDespiteWrites(
+    { keyspace, member }: Compared,
+    differing: readonly [Slot, string][],
+    first: Differing,
+  ): Promise<ReadonlySet<Slot>> {
+    const context = this.#context;
+    const agreed = new Set<Slot>();
+    if (context.peers.supports(member, 'group-purge') !== true) return agreed;
+    const slots = differing.flatMap(([slot, digests]) => {
+      const isLarge = context.engine.countOf(keyspace.number, slot) > LARGE_SLOT_KEYS;
+      return isLarge || first.get(slot) !== digests ? [slot] : [];
+    });
+    const dependencies = { context, snapshots: this.snapshots, repair: this.#repair };
+    for (const some of groupsOf(slots, SLOTS_ASKED_MAX)) {
+      if (this.#isClosed) break;
+      const comparison = new SnapshotComparison(dependencies, keyspace, [member]);
+      for (const slot of await comparison.run(some)) agreed.add(slot);
+    }
+    return agreed;
   }
 
   /**

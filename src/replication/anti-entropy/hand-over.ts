@@ -195,14 +195,11 @@ export class HandOver {
     const level = due.within({ fromSlot, toSlot }).without(open);
     const { engine, replica, view, watermarks: own } = this.#context;
     const { epoch } = view;
-    const raising = watermarks
-      .filter(({ slot, watermark }) => {
-        const known = own.ownOf({ keyspace: keyspace.number, slot }) ?? EMPTY_VECTOR;
-        return level.has(slot) && !descends(known, watermark);
-      })
-      .map(({ slot, watermark }) => {
-        return own.raise({ keyspace: keyspace.number, slot }, watermark, replica.time);
-      });
+    const higher = watermarks.filter(({ slot, watermark }) => {
+      const known = own.ownOf({ keyspace: keyspace.number, slot }) ?? EMPTY_VECTOR;
+      return level.has(slot) && !descends(known, watermark);
+    });
+    const raising = [own.raise(keyspace.number, higher, replica.time)];
     // What a flush has covered is obsolete everywhere, whoever lacks it.
     if (!descends(own.wholeOf(keyspace.number), whole)) {
       raising.push(own.raiseKeyspace(keyspace.number, whole, replica.time));

@@ -24,6 +24,11 @@ export class PacedWindow {
     this.#max = max;
   }
 
+  /** Whether tasks are dropped, and drained() does not wait for them. */
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   /** Starts `work`, which must never reject, once there is room. Resolves when it has started. */
   async begin(work: () => Promise<unknown>): Promise<void> {
     while (this.#inFlight >= this.#size && !this.#isClosed) await this.#taskEnd();

@@ -16,6 +16,7 @@ import { answerOf, type MemberIndex } from '../protocol/cluster-view.ts';
 import { BUCKET_COUNT, BUCKET_HASHES, digestOf } from '../protocol/hash-tree.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { AnsweredPart, HashRange, KeyAt, SlotAt } from '../protocol/messages.ts';
+import type { SlotKey } from '../protocol/purge-messages.ts';
 import {
   bucketDigests,
   type DigestedKey,
@@ -100,7 +101,25 @@ export class SlotRepair {
     while (task.queue.length > 0) await this.#askNext(task);
     await this.#window.drained();
     for (const slot of task.incomplete) exchanged.delete(slot);
-    return exchanged;
+    return this.#window.isClosed ? new Map() : exchanged;
+  }
+
+  /**
+   * Sends these keys to the member, and fetches those of which the member knows more. Returns the
+   * outcome for each of their slots. Never rejects.
+   */
+  async exchange(
+    member: MemberIndex,
+    keyspace: Keyspace,
+    keys: readonly SlotKey[],
+  ): Promise<ReadonlyMap<Slot, Exchanged>> {
+    const exchanged = new Map(keys.map(({ slot }) => [slot, nothingYet()]));
+    for (const { slot, key } of keys) {
+      const difference = { keyspace: keyspace.number, slot, key, weLack: false, theyLack: true };
+      await this.#exchange.begin(member, keyspace, difference, exchanged.get(slot) as Exchanged);
+    }
+    await this.#window.drained();
+    return this.#window.isClosed ? new Map() : exchanged;
   }
 
   /** Queues the whole slot, or only its buckets that differ. */

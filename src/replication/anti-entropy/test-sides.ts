@@ -121,6 +121,10 @@ export class Side {
         return comparison.bucketsFor(request);
       case 'compare-keys':
         return comparison.keysFor(request);
+      case 'snapshot-digests':
+      case 'list-changes':
+      case 'digest-keys':
+        return comparison.snapshots.answer(request);
       case 'list-slots':
         return listOwnKeys(this.context, request);
       case 'count-keys':

@@ -23,13 +23,13 @@ import type {
   FlushRequest,
   KeysRequest,
   KeyVersion,
-  Opened,
   OpenRequest,
   Position,
   RaiseRequest,
   Reply,
   SlotAt,
 } from './messages.ts';
+import type { PurgeReply, PurgeRequest, SlotKey, SlotWatermark } from './purge-messages.ts';
 
 export type ComparisonRequest = CompareRequest | BucketsRequest | KeysRequest;
 export type ComparedReply = Extract<Reply, { kind: 'digests' | 'buckets' | 'keys' }>;
@@ -142,7 +142,102 @@ function readKeyVersion(r: ByteReader): KeyVersion {
   return { key: r.bytes(), version: readVersion(r) };
 }
 
-// Purge rounds and flushes.
+// Purge rounds and digest snapshots.
+
+export function writePurgeRequest(w: ByteWriter, request: PurgeRequest): void {
+  w.u8(request.keyspace);
+  if (request.kind === 'open-purge') {
+    w.u32(request.leader);
+    w.varint(request.epoch);
+    writeVector(w, request.watermark);
+    writeSlots(w, request.slots);
+    return;
+  }
+  w.u32(request.token);
+  if (request.kind === 'raise-watermarks') {
+    w.varint(request.nowMs);
+    writeSlotVectors(w, request.slots);
+    writeSlots(w, request.swept);
+  } else if (request.kind === 'digest-keys') writeKeys(w, request.keys);
+  else writeSlots(w, request.slots);
+}
+
+export function readPurgeRequest(r: ByteReader, kind: PurgeRequest['kind']): PurgeRequest {
+  const keyspace = readKeyspace(r);
+  if (kind === 'open-purge') {
+    const [leader, epoch, watermark] = [r.u32(), r.varint(), readVector(r)];
+    return { kind, keyspace, leader, epoch, watermark, slots: readMany(r, readSlot) };
+  }
+  const token = r.u32();
+  if (kind === 'raise-watermarks') {
+    const [nowMs, slots] = [r.varint(), readSlotVectors(r)];
+    return { kind, keyspace, token, nowMs, slots, swept: readMany(r, readSlot) };
+  }
+  if (kind === 'digest-keys') return { kind, keyspace, token, keys: readMany(r, readKey) };
+  return { kind, keyspace, token, slots: readMany(r, readSlot) };
+}
+
+export function writePurgeReply(w: ByteWriter, reply: PurgeReply): void {
+  if (reply.kind === 'digest-list') w.bytes(reply.digests);
+  else if (reply.kind === 'changed-keys') writeKeys(w, reply.keys);
+  else {
+    w.u32(reply.token);
+    writeDot(w, reply.last);
+    w.varint(reply.erasableMs);
+    writeSlotVectors(w, reply.slots);
+    writeSlots(w, reply.unindexed);
+    writeSlotVectors(w, reply.outsiders);
+  }
+}
+
+export function readPurgeReply(r: ByteReader, kind: PurgeReply['kind']): PurgeReply {
+  if (kind === 'digest-list') return { kind, digests: r.bytes() };
+  if (kind === 'changed-keys') return { kind, keys: readMany(r, readKey) };
+  const [token, last, erasableMs] = [r.u32(), readDot(r), r.varint()];
+  const [slots, unindexed] = [readSlotVectors(r), readMany(r, readSlot)];
+  return { kind, token, last, erasableMs, slots, unindexed, outsiders: readSlotVectors(r) };
+}
+
+function writeSlots(w: ByteWriter, slots: readonly Slot[]): void {
+  w.varint(slots.length);
+  for (const slot of slots) w.u16(slot);
+}
+
+function writeKeys(w: ByteWriter, keys: readonly SlotKey[]): void {
+  w.varint(keys.length);
+  for (const { slot, key } of keys) {
+    w.u16(slot);
+    w.bytes(key);
+  }
+}
+
+function readKey(r: ByteReader): SlotKey {
+  return { slot: readSlot(r), key: r.bytes() };
+}
+
+/** The slots of a round share few vectors, so each vector is written once, and slots refer to it. */
+function writeSlotVectors(w: ByteWriter, slots: readonly SlotWatermark[]): void {
+  const vectors = [...new Set(slots.map(({ watermark }) => watermark))];
+  const indexes = new Map(vectors.map((vector, index) => [vector, index]));
+  w.varint(vectors.length);
+  for (const vector of vectors) writeVector(w, vector);
+  w.varint(slots.length);
+  for (const { slot, watermark } of slots) {
+    w.u16(slot);
+    w.varint(indexes.get(watermark) as number);
+  }
+}
+
+function readSlotVectors(r: ByteReader): SlotWatermark[] {
+  const vectors = readMany(r, readVector);
+  return readMany(r, (each) => {
+    const [slot, watermark] = [readSlot(each), vectors[each.varint()]];
+    if (watermark === undefined) throw badBytes('a slot refers to a vector that is not listed');
+    return { slot, watermark };
+  });
+}
+
+// Flushes, and the purge rounds of release 967a4e78, which are decoded only to be refused.
 
 export type RoundRequest = OpenRequest | RaiseRequest | BeginFlushRequest | FlushRequest;
 
@@ -170,18 +265,13 @@ export function readRoundRequest(r: ByteReader, kind: RoundRequest['kind']): Rou
   }
 }
 
-export function writeRoundReply(w: ByteWriter, reply: Opened | Position): void {
+export function writeFlushPosition(w: ByteWriter, reply: Position): void {
   w.u32(reply.token);
   writeDot(w, reply.last);
-  if (reply.kind === 'position') return;
-  w.varint(reply.wallMs);
-  writeVector(w, reply.watermark);
 }
 
-export function readRoundReply(r: ByteReader, kind: 'opened' | 'position'): Opened | Position {
-  const [token, last] = [r.u32(), readDot(r)];
-  if (kind === 'position') return { kind, token, last };
-  return { kind, token, last, wallMs: r.varint(), watermark: readVector(r) };
+export function readFlushPosition(r: ByteReader): Position {
+  return { kind: 'position', token: r.u32(), last: readDot(r) };
 }
 
 export function writeSlotAt(w: ByteWriter, at: SlotAt): void {

@@ -12,13 +12,17 @@ import { readItems, writeItems } from '../transaction/intent.ts';
 import {
   readCompared,
   readComparison,
+  readFlushPosition,
   readKeyspace,
-  readRoundReply,
+  readPurgeReply,
+  readPurgeRequest,
   readRoundRequest,
   readSlot,
   writeCompared,
   writeComparison,
-  writeRoundReply,
+  writeFlushPosition,
+  writePurgeReply,
+  writePurgeRequest,
   writeRoundRequest,
   writeSlotAt,
 } from './comparison-codec.ts';
@@ -91,6 +95,11 @@ const REQUEST_KINDS = [
   'read-clock',
   'reserve-stop',
   'exchange-usage',
+  'open-purge',
+  'raise-watermarks',
+  'snapshot-digests',
+  'list-changes',
+  'digest-keys',
 ] as const satisfies readonly (Request['kind'] | undefined)[];
 
 const REPLY_KINDS = [
@@ -104,7 +113,7 @@ const REPLY_KINDS = [
   'refused',
   'digests',
   'buckets',
-  'opened',
+  undefined, // nobody asks for 10
   'raised',
   'position',
   'flushed',
@@ -127,7 +136,10 @@ const REPLY_KINDS = [
   'clock',
   'reserved',
   'usage',
-] as const satisfies readonly Reply['kind'][];
+  'purge-opened',
+  'digest-list',
+  'changed-keys',
+] as const satisfies readonly (Reply['kind'] | undefined)[];
 
 /** The numbers of the kinds that carry batches. */
 export const BATCH_REQUESTS = (
@@ -168,6 +180,13 @@ export function writeRequest(w: ByteWriter, request: Request): void {
     case 'begin-flush':
     case 'flush':
       writeRoundRequest(w, request);
+      return;
+    case 'open-purge':
+    case 'raise-watermarks':
+    case 'snapshot-digests':
+    case 'list-changes':
+    case 'digest-keys':
+      writePurgeRequest(w, request);
       return;
     case 'read-version':
     case 'read-object':
@@ -288,6 +307,12 @@ export function readRequest(r: ByteReader): Request {
     case 'begin-flush':
     case 'flush':
       return readRoundRequest(r, kind);
+    case 'open-purge':
+    case 'raise-watermarks':
+    case 'snapshot-digests':
+    case 'list-changes':
+    case 'digest-keys':
+      return readPurgeRequest(r, kind);
     case 'read-version':
     case 'read-object':
       return { kind, ...readKeyAt(r) };
@@ -365,8 +390,12 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
     case 'flushed':
       return;
     case 'position':
-    case 'opened':
-      writeRoundReply(w, reply);
+      writeFlushPosition(w, reply);
+      return;
+    case 'purge-opened':
+    case 'digest-list':
+    case 'changed-keys':
+      writePurgeReply(w, reply);
       return;
     case 'stored':
       writeVector(w, reply.context);
@@ -463,12 +492,17 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
 export function readReply(r: ByteReader): Reply {
   const kind = oneOf(REPLY_KINDS, r.u8(), 'reply');
   switch (kind) {
+    case undefined:
+      throw badBytes('there is no reply of that kind');
     case 'raised':
     case 'flushed':
       return { kind };
     case 'position':
-    case 'opened':
-      return readRoundReply(r, kind);
+      return readFlushPosition(r);
+    case 'purge-opened':
+    case 'digest-list':
+    case 'changed-keys':
+      return readPurgeReply(r, kind);
     case 'stored':
       return { kind, context: readVector(r) };
     case 'stored-many':

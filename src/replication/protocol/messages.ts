@@ -11,6 +11,7 @@ import type { VersionVector } from '../../causality/version-vector.ts';
 import type { Digest } from '../../storage/engine.ts';
 import type { DecreeReply, DecreeRequest } from './decree-messages.ts';
 import type { NodeDigests } from './hash-tree.ts';
+import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
 import type {
   GetOutcome,
   GetRequest,
@@ -68,12 +69,9 @@ export type Request =
   | SlotsRequest
   /** Count your live keys in a set of slots. Reply: `count`. */
   | CountRequest
-  /** Begin a round that raises the purge watermark of a slot. Reply: `opened`. */
+  | PurgeRequest
+  /** The steps of a purge round of release 967a4e78. Reply: `refused`. */
   | OpenRequest
-  /**
-   * Raise your watermark: all primaries have the writes that this one covers. Reply: `raised`, when
-   * it is durable, or `refused`.
-   */
   | RaiseRequest
   /** Begin or continue a flush, which deletes all keys of a keyspace. Reply: `position`. */
   | BeginFlushRequest
@@ -178,7 +176,6 @@ export interface OpenRequest extends SlotAt {
 
 export interface RaiseRequest extends SlotAt {
   readonly kind: 'raise-watermark';
-  /** The token from the reply `opened`. */
   readonly token: number;
   readonly watermark: VersionVector;
   /** Milliseconds since 1970. All primaries agree that what expires by then has expired. */
@@ -335,7 +332,7 @@ export type Reply =
   /** One bit for each bucket that differs. */
   | { readonly kind: 'buckets'; readonly differing: number }
   | KeysReply
-  | Opened
+  | PurgeReply
   | { readonly kind: 'raised' }
   | Position
   | { readonly kind: 'flushed' }
@@ -366,11 +363,6 @@ export interface Watermarks {
   readonly watermarks: readonly SlotWatermark[];
   /** Slots that the node cannot hand over yet, because its own copy is being rebuilt. */
   readonly rebuilding: readonly Slot[];
-}
-
-export interface SlotWatermark {
-  readonly slot: Slot;
-  readonly watermark: VersionVector;
 }
 
 export interface TopologyReply {
@@ -411,17 +403,6 @@ export interface Position {
   readonly token: number;
   /** A dot that is not older than the last write of this node. */
   readonly last: Dot;
-}
-
-export interface Opened {
-  readonly kind: 'opened';
-  readonly token: number;
-  /** A dot that is not older than the last write of this node in any slot. */
-  readonly last: Dot;
-  /** The wall clock of the node, in milliseconds since 1970. */
-  readonly wallMs: number;
-  /** The node's watermark of the slot. */
-  readonly watermark: VersionVector;
 }
 
 /** The request failed on this node. The sender can conclude nothing else from it. */

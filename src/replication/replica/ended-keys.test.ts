@@ -45,7 +45,9 @@ class Side {
       ...{ self: 0, keyspace: () => DEFAULT_KEYSPACE, leader: () => 0 },
       wallMs: () => this.nowMs,
     } as unknown as ClusterView;
-    const dead = { all: () => KEYS.map((key) => ({ keyspace, slot: slotOf(key) }) as DeadSlot) };
+    const slots = KEYS.map((key) => ({ keyspace, slot: slotOf(key) }) as DeadSlot);
+    // Without an index, as after a start, whole slots are read.
+    const dead = { all: () => slots, at: () => undefined };
     const context = testContext({ engine: { scan } as unknown as Engine, clock, view });
     this.ended = new EndedKeys(context, dead as unknown as DeadSlots);
   }

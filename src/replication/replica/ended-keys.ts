@@ -1,7 +1,7 @@
 // Tells which keys have expired: each once, by the leader of its slot, and only if somebody wants
 // to know. Nothing is written when a key expires, so this file has to look. It keeps for each slot
-// when its next key expires, and then reads the slot; that takes no memory for each key, and needs
-// nothing to be remembered over a restart. Slots are small, since there are 16,384 of them.
+// when its next key expires, and then reads the keys that the index of the slot lists for that time
+// (dead-slots.ts). If the index lacks some of them, as after a start, it reads the whole slot.
 //
 // Caches of clients need the expiry of every copy, so that a change of leader hides none. While
 // they ask for it, a node also reads the slots that it does not lead.
@@ -15,7 +15,7 @@ import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
 import type { Timer } from '../../host/host.ts';
-import { KeySpan } from '../../storage/engine.ts';
+import { type Entry, KeySpan } from '../../storage/engine.ts';
 import type { BaseContext } from '../context.ts';
 import type { KeyAt, SlotAt } from '../protocol/messages.ts';
 import type { DeadSlots } from './dead-slots.ts';
@@ -24,6 +24,8 @@ import { readableIn } from './readable-entries.ts';
 
 export type TellEnded = (keyspace: KeyspaceNumber, key: Buffer) => void;
 export type TellExpiredCopy = (keyspace: KeyspaceNumber, key: Buffer, expiredAtMs: number) => void;
+
+type StoredKey = Pick<Entry, 'key' | 'value'>;
 
 interface WatchedSlot extends SlotAt {
   /** When the next key expires, or earlier: wall clock, in milliseconds since 1970. */
@@ -153,11 +155,13 @@ export class EndedKeys {
   }
 
   async #read(slot: WatchedSlot): Promise<void> {
+    // The keys that are being erased are in no index. Erasing them tells of them.
+    if (this.#dead.at(slot)?.isErasing) return;
     const untilMs = this.#context.view.wallMs();
     slot.nextMs = Number.POSITIVE_INFINITY;
     slot.told = new Set();
     try {
-      for await (const { key, value } of readableIn(this.#context.engine, slot)) {
+      for await (const { key, value } of this.#candidates(slot, untilMs)) {
         const endMs = deadFrom(readVersion(new ByteReader(value)));
         if (endMs > untilMs) slot.nextMs = Math.min(slot.nextMs, endMs);
         else this.#tellOnce(slot, key, endMs);
@@ -170,6 +174,22 @@ export class EndedKeys {
     }
     slot.told = undefined;
     if (slot.nextMs === Number.POSITIVE_INFINITY) this.#slots.delete(numberOf(slot));
+  }
+
+  /** Yields at least the keys that expired since the last look, and notes when others will. */
+  async *#candidates(slot: WatchedSlot, untilMs: number): AsyncGenerator<StoredKey, void> {
+    const { engine } = this.#context;
+    const index = this.#dead.at(slot)?.index;
+    if (index === undefined || index.unindexedFromMs <= untilMs) {
+      yield* readableIn(engine, slot);
+      return;
+    }
+    const { keys, nextMs } = index.keys.between(slot.toldMs, untilMs);
+    slot.nextMs = Math.min(slot.nextMs, nextMs, index.unindexedFromMs);
+    for (const key of keys) {
+      const stored = await engine.get({ keyspace: slot.keyspace, slot: slot.slot, key });
+      if (stored !== undefined) yield { key, value: stored.value };
+    }
   }
 }
 

@@ -10,9 +10,9 @@
 // values.
 //
 // A round (purge-round.ts) raises the watermark: each primary of the slot reports its last dot, and
-// then all of them synchronize every key. After that, all of them have every write up to the
-// reported dots. Earlier incarnations of a primary write no more, and at least one primary has each
-// of their acknowledged writes, so the watermark covers these incarnations as a whole.
+// then their copies are shown to be equal, or made equal. After that, all of them have every write
+// up to the reported dots. Earlier incarnations of a primary write no more, and at least one primary
+// has each of their acknowledged writes, so the watermark covers these incarnations as a whole.
 //
 // After Gonçalves, Almeida, Baquero, Fonte: "DottedDB: Anti-Entropy without Merkle Trees, Deletes
 // without Tombstones" (SRDS 2017). Their clock for a whole node is used here for a slot.
@@ -42,13 +42,14 @@ import {
   writeVector,
 } from '../../causality/version-vector.ts';
 import type { Engine, EngineKey, Entry, Put, Removal } from '../../storage/engine.ts';
-import type { SlotAt, SlotWatermark } from '../protocol/messages.ts';
+import type { SlotAt } from '../protocol/messages.ts';
+import type { SlotWatermark } from '../protocol/purge-messages.ts';
 
 /**
  * The watermarks of this node, in memory for reads of absent keys, and in the engine. A watermark
  * takes effect only when it is durable, because what it hides must stay hidden.
  *
- * Rounds raise the watermark of a single slot. Flushes raise that of a whole keyspace, which covers
+ * Rounds raise the watermarks of single slots. Flushes raise that of a whole keyspace, which covers
  * all members; for a slot, the entries of its bystanders are left out.
  */
 export class PurgeWatermarks {
@@ -66,6 +67,7 @@ export class PurgeWatermarks {
   readonly #startTime: HybridTime;
   /** By keyspace, then by slot: the latest time given to raise() since the start. */
   readonly #raiseTimes: (Float64Array | undefined)[] = [];
+  #lastCover = EMPTY_OBJECT;
 
   /** `unreadable`: the slots whose records could not be loaded. */
   constructor(engine: Engine, bystandersOf: BystandersOf, unreadable: ReadonlySet<Slot>) {
@@ -130,21 +132,34 @@ export class PurgeWatermarks {
   }
 
   /**
-   * Resolves when the slot has a durable watermark that covers `by`. `time` must be at least that
-   * of every write that the watermark covers. The engine keeps it, because later writes need a
-   * later time. Rejects as Engine.write.
+   * Resolves when each slot has a durable watermark that covers the given one. `time` must be at
+   * least that of every write that the watermarks cover. The engine keeps it, because later writes
+   * need a later time. Rejects as Engine.write.
    */
-  async raise(at: SlotAt, by: VersionVector, time: HybridTime): Promise<void> {
-    const before = this.#slotWatermarks[at.keyspace]?.get(at.slot);
-    const watermark = mergeVectors(before ?? EMPTY_VECTOR, by);
-    const change = watermarkPut(at, watermark, before === undefined);
-    const { durable } = this.#engine.write([change], time, 'drop');
-    this.#slotsOf(at.keyspace).set(at.slot, watermark);
-    const times = this.#raiseTimesOf(at.keyspace);
-    times[at.slot] = Math.max(times[at.slot] as number, time);
+  async raise(
+    keyspace: KeyspaceNumber,
+    slots: readonly SlotWatermark[],
+    time: HybridTime,
+  ): Promise<void> {
+    if (slots.length === 0) return;
+    const known = this.#slotsOf(keyspace);
+    const raised = slots.map(({ slot, watermark }) => {
+      return {
+        keyspace,
+        slot,
+        watermark: mergeVectors(known.get(slot) ?? EMPTY_VECTOR, watermark),
+      };
+    });
+    const changes = raised.map((at) => watermarkPut(at, at.watermark, !known.has(at.slot)));
+    const { durable } = this.#engine.write(changes, time, 'drop');
+    const times = this.#raiseTimesOf(keyspace);
+    for (const { slot, watermark } of raised) {
+      known.set(slot, watermark);
+      times[slot] = Math.max(times[slot] as number, time);
+    }
     await durable;
-    // Meanwhile the watermark may have been lowered, or raised again.
-    if (this.#slotWatermarks[at.keyspace]?.get(at.slot) === watermark) this.#cover(at, watermark);
+    // Meanwhile a watermark may have been lowered, or raised again.
+    for (const at of raised) if (known.get(at.slot) === at.watermark) this.#cover(at, at.watermark);
   }
 
   /** The same for all slots of a keyspace. */
@@ -225,7 +240,10 @@ export class PurgeWatermarks {
   #cover(at: SlotAt, watermark: VersionVector): void {
     const before = this.watermarkOf(at);
     const context = mergeVectors(before, watermark);
-    if (context !== before) put(this.#objects, at, { context, siblings: [] });
+    if (context === before) return;
+    // The slots of a round share one object.
+    if (this.#lastCover.context !== context) this.#lastCover = { context, siblings: [] };
+    put(this.#objects, at, this.#lastCover);
   }
 }
 
@@ -307,7 +325,7 @@ export const PURGE_KEYSPACE = 255 as KeyspaceNumber;
 //
 // The second one, the mark, is written in one batch with the first tombstone or expiring value of a
 // slot that had none. After a start, the node therefore knows where to look without reading any
-// key.
+// key. The mark is removed when the slot has had no such data for a while.
 const WATERMARK = 0;
 const MARK = 1;
 const KEYSPACE_WATERMARK = 2;
@@ -332,11 +350,20 @@ export function keyspaceWatermarkPut(
   return vectorPut(keyOf(KEYSPACE_WATERMARK, { keyspace, slot: 0 as Slot }), watermark, isFirst);
 }
 
-function vectorPut(key: EngineKey, watermark: VersionVector, isFirst: boolean): Put {
-  const w = new ByteWriter(64);
-  writeVector(w, watermark);
-  return { ...key, kind: 'put', value: w.view(), growth: isFirst ? 1 : 0 };
+function vectorPut(at: EngineKey, watermark: VersionVector, isFirst: boolean): Put {
+  let value = encodedVectors.get(watermark);
+  if (value === undefined) {
+    const w = new ByteWriter(64);
+    writeVector(w, watermark);
+    value = w.view();
+    encodedVectors.set(watermark, value);
+  }
+  const { keyspace, slot } = at;
+  return { kind: 'put', keyspace, slot, key: at.key, value, growth: isFirst ? 1 : 0 };
 }
+
+/** The slots of a round share their watermark, which is encoded once. */
+const encodedVectors = new WeakMap<VersionVector, Buffer>();
 
 export function watermarkRemoval(at: SlotAt): Removal {
   return { ...keyOf(WATERMARK, at), kind: 'removal', growth: -1 };

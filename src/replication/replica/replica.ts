@@ -144,6 +144,8 @@ export class Replica {
    * `undefined` stands for all keys (a flush). Not set as long as nobody wants to know.
    */
   onChange: ((change: CopyChange | undefined) => void) | undefined;
+  /** Is told of each copy that arrives for an absent key and lacks the purge watermark. */
+  onWidened: ((at: KeyAt) => void) | undefined;
   /** Whether an object with origins has passed since the start, so all members can read them. */
   hasSeenOrigins = false;
   readonly #engine: Engine;
@@ -440,16 +442,17 @@ export class Replica {
 
   /**
    * Erases the key if it has no live value at the wall-clock time `nowMs` and the purge watermark
-   * of the slot covers its context. Returns whether it was erased. Throws or rejects as
-   * Engine.write.
+   * of the slot covers its context. Returns whether it was erased. `onKept` gets a copy that stays,
+   * before any other writer works on the key. Throws or rejects as Engine.write.
    */
-  erase(at: KeyAt, nowMs: number): MaybePromise<boolean> {
+  erase(at: KeyAt, nowMs: number, onKept: (object: StoredObject) => void): MaybePromise<boolean> {
     return this.#turn(at, (stored) => {
       if (stored === undefined) return false;
       const object = decodeObject(stored.value);
-      if (!isErasable(object, this.#watermarks.watermarkOf(at), nowMs)) return false;
-      this.#writer.remove(at, object, this.#time);
-      return true;
+      const mayErase = isErasable(object, this.#watermarks.watermarkOf(at), nowMs);
+      if (mayErase) this.#writer.remove(at, object, this.#time);
+      else onKept(object);
+      return mayErase;
     });
   }
 
@@ -654,6 +657,7 @@ export class Replica {
       const sequence = Math.max(stored?.sequence ?? 0, ...sequences);
       return { context, sequence, durable: undefined };
     }
+    if (stored === undefined && merged !== theirs) this.onWidened?.(at);
     const encoded = merged === theirs ? incoming : encodeObject(merged);
     const before = stored === undefined ? EMPTY_OBJECT : ours;
     const step = { before, after: merged, encoded };

@@ -1,147 +1,174 @@
-// A purge round raises the purge watermark of a slot (purge-watermarks.ts). Any primary may lead
-// it, and all of them must be alive. If one is lost, the round ends. An unfinished round does no
-// harm: a watermark only says what its own node has, whether the others have raised theirs or not.
+// A purge round raises the purge watermarks (purge-watermarks.ts) of many slots that have the same
+// primaries, with a constant number of messages and one sync. Any primary may lead it, and all of
+// them must be alive. An unfinished round does no harm: a watermark only says what its own node has,
+// whether the others have raised theirs or not.
 //
-//   1. open    every primary reports its last dot, its clock and its watermark
-//   2. sync    their keys are compared, page by page; where versions differ, all primaries get the
-//              merged object and confirm it
-//   3. raise   every primary gets the watermark that covers the dots reported in 1
+//   1. open     every primary reports its last dot, its clock and its watermarks
+//   2. compare  equal digests show that the copies of a slot agree (snapshot-comparison.ts); a slot
+//               that differs in two rounds in a row is repaired as in anti-entropy
+//   3. raise    in the slots that agree, every primary gets a watermark that covers the dots of 1,
+//               and erases the dead keys under it (round-member.ts)
 //
-// If a key was written while no primary could be reached, fallbacks have created dots as well. All
-// fallbacks are then opened after 2. The watermark covers their dots too if none of them keeps
-// hinted copies of the slot: all primaries have then confirmed every write up to those dots.
+// If dead keys have dots of outsiders (fallback coordinators or former primaries), these nodes and
+// all fallbacks are opened after 2. The watermark covers their dots too if none of them keeps hinted
+// copies of the slot: all primaries have then confirmed every write up to those dots.
 //
-// Why this is correct: a write with a dot from before 1 was in the copy of its coordinator when
-// that copy was listed in 2, and from there it reached all primaries. If the copy no longer has the
-// key, the watermark of that primary covers the write, because watermarks change only in rounds,
-// and a new round of a slot ends the previous one.
+// Invariant: a watermark is raised only in a slot whose copies were shown to agree by a comparison
+// that began after all primaries had answered in 1.
+//
+// Why this suffices: a write with a dot from before 1 was in the copy of its coordinator when 2
+// began, and an acknowledged write of an earlier incarnation was in the copy of some primary. So all
+// primaries have it after 2. If a copy no longer had the key, the watermark that this primary
+// reported covers the write, because a slot is in one round at a time.
 
-import { ByteReader } from '../../base/bytes.ts';
-import { messageOf } from '../../base/errors.ts';
+import { assert } from '../../base/assert.ts';
+import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
-import type { HybridTime } from '../../causality/hybrid-clock.ts';
-import { decodeObject, encodeObject, readVersion } from '../../causality/object-format.ts';
+import { type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import {
-  isBehind,
-  mergeObjects,
-  type ObjectVersion,
-  type StoredObject,
-} from '../../causality/siblings.ts';
-import {
-  CUT,
+  descends,
   EMPTY_VECTOR,
   isAheadOf,
+  mergeVectors,
   type VersionVector,
 } from '../../causality/version-vector.ts';
-import type { ScanRange } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import { leadersOf, type Ranking } from '../linearizable/reign.ts';
-import { commonEnd, type KeyVersions, versionsByKey } from '../own-keys.ts';
-import type { Answer, ClusterView, MemberIndex } from '../protocol/cluster-view.ts';
-import { type Keyspace, resolved } from '../protocol/keyspace.ts';
-import type {
-  KeyAt,
-  Opened,
-  OpenRequest,
-  RaiseRequest,
-  Reply,
-  Request,
-  SlotAt,
-} from '../protocol/messages.ts';
-import type { KeyPosition } from '../protocol/request.ts';
+import { SLOTS_TOGETHER } from '../anti-entropy/slot-repair.ts';
 import {
-  deadFrom,
-  isErasable,
-  type Reached,
-  raisedWatermark,
-} from '../replica/purge-watermarks.ts';
+  SnapshotComparison,
+  type SnapshotDependencies,
+  syncAll,
+} from '../anti-entropy/snapshot-comparison.ts';
+import { leadersOf } from '../linearizable/reign.ts';
+import type { Answer, MemberIndex } from '../protocol/cluster-view.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import type { Request } from '../protocol/messages.ts';
+import type { PurgeOpened, SlotWatermark } from '../protocol/purge-messages.ts';
+import { raisedWatermark } from '../replica/purge-watermarks.ts';
 import { intentKeyOf } from '../transaction/intent.ts';
+import type { LocalRaiseRequest, RoundMember } from './round-member.ts';
 
 export interface RoundTask {
   readonly keyspace: Keyspace;
-  readonly slot: Slot;
+  readonly slots: readonly Slot[];
+  /** The primaries of all these slots in the topology of `epoch`. This node is among them. */
   readonly primaries: readonly MemberIndex[];
-  /** All members that may keep hinted copies of the slot. */
-  readonly fallbacks: readonly MemberIndex[];
-  readonly view: Ranking & Pick<ClusterView, 'isPresent' | 'memberNumbered' | 'nodeNumber'>;
+  readonly epoch: number;
 }
 
 /** Sends a request to any member, including this node. */
 export type Ask = (member: MemberIndex, request: Request) => Promise<Answer>;
 
-/** The request as the leader of a round passes it to itself. The wire has no further field. */
-interface LocalRaiseRequest extends RaiseRequest {
-  /** No write that the watermark covers is later. A close bound matters for origin.ts. */
-  readonly coveredTime?: HybridTime | undefined;
+export interface RoundDependencies extends SnapshotDependencies {
+  readonly ask: Ask;
+  readonly member: RoundMember;
 }
 
-type RoundContext = Pick<ReplicationContext, 'replica' | 'watermarks'>;
+/** Slots with more keys are left to anti-entropy for LARGE_SLOT_MISMATCHES rounds. */
+const SMALL_SLOT_KEYS_MAX = 10_000;
+const LARGE_SLOT_MISMATCHES = 12;
+/** After this time a round repairs no further slots, because the equal slots wait for it. */
+const REPAIR_MS_MAX = 1_000;
 
-/** Small enough that no node is busy with one page for long. */
-const KEYS_PER_PAGE = 1_000;
-/** Number of keys that are synchronized concurrently. */
-const KEYS_AT_ONCE = 16;
+const TERM_READS_AT_ONCE = 64;
 
 export class PurgeRound {
-  readonly #ask: Ask;
-  readonly #context: RoundContext;
+  readonly #dependencies: RoundDependencies;
   readonly #task: RoundTask;
-  readonly #numbers: ReadonlySet<number>;
-  /** The last dots of members that created dots although they are no primaries, by node number. */
-  readonly #strangers = new Map<number, Dot>();
+  /** The replies of the primaries to the latest opening, in their order. */
+  #opened: readonly (PurgeOpened | undefined)[] = [];
 
-  constructor(ask: Ask, context: RoundContext, task: RoundTask) {
-    this.#ask = ask;
-    this.#context = context;
+  constructor(dependencies: RoundDependencies, task: RoundTask) {
+    this.#dependencies = dependencies;
     this.#task = task;
-    this.#numbers = new Set(task.primaries.map((member) => task.view.nodeNumber(member)));
   }
 
-  /** Returns whether all primaries have raised their watermarks. Never rejects. */
-  async run(): Promise<boolean> {
-    const { primaries } = this.#task;
-    const at = { keyspace: this.#task.keyspace.number, slot: this.#task.slot };
-    const term = await this.#term(at);
-    const opened = await this.#open(at);
+  /** Resolves when this node has erased its dead keys. Rejects if the local disk fails. */
+  async run(): Promise<void> {
+    let decision: Decision = NOTHING;
+    try {
+      decision = await this.#decide();
+    } finally {
+      await this.#raise(decision);
+    }
+  }
+
+  async #decide(): Promise<Decision> {
+    const { context, member } = this.#dependencies;
+    const termsBefore = await this.#terms(this.#task.slots);
+    const opened = await this.#open([...termsBefore.keys()]);
+    if (opened === undefined) return NOTHING;
     // The reported dots are not later than this, and step 2 brings this node every earlier write.
-    const openedTime = this.#context.replica.time;
-    if (term === undefined || term !== (await this.#term(at))) return false;
-    if (opened === undefined || !(await this.#sync(opened))) return false;
-    const nowMs = Math.min(...opened.map(({ wallMs }) => wallMs));
-    const watermark = raisedWatermark([
-      ...opened,
-      ...(await this.#openStrangers(at, raisedWatermark(opened))),
-    ]);
-    const coveredTime = this.#strangers.size === 0 ? openedTime : undefined;
-    const raise = { ...at, kind: 'raise-watermark', watermark, nowMs, coveredTime } as const;
-    const answers = await Promise.all(
-      primaries.map((member, place) => {
-        return this.#ask(member, { ...raise, token: (opened[place] as Opened).token });
+    const openedTime = context.replica.time;
+    const watermarks = watermarksAfter(opened);
+    const termsAfter = await this.#terms([...watermarks.keys()]);
+    // All primaries erase the same keys, or else their digests would differ. So a slot that one of
+    // them has to scan waits until all of them scan it.
+    const unindexed = new Set(opened.flatMap((each) => each.unindexed));
+    const open = [...termsAfter.keys()].filter((at) => termsAfter.get(at) === termsBefore.get(at));
+    const { number } = this.#task.keyspace;
+    const swept = member.sweeps.choose(number, unindexed.intersection(new Set(open)));
+    const agreed = await this.#compare(open.filter((at) => swept.has(at) || !unindexed.has(at)));
+    const outsiders = await this.#confirmOutsiders(opened, agreed, unionOf(watermarks.values()));
+    const slots = [...agreed].map((slot): SlotWatermark => {
+      const watermark = watermarks.get(slot);
+      assert(watermark !== undefined, 'all primaries have opened a slot before it is compared');
+      return { slot, watermark: mergeVectors(watermark, outsiders.get(slot) ?? EMPTY_VECTOR) };
+    });
+    const nowMs = Math.min(...opened.map(({ erasableMs }) => erasableMs));
+    const coveredTime = outsiders.size === 0 ? openedTime : undefined;
+    return {
+      slots: shareVectors(slots),
+      swept: [...swept.intersection(agreed)],
+      nowMs,
+      coveredTime,
+    };
+  }
+
+  /** Also releases the slots whose watermarks stay as they are. */
+  async #raise(decision: Decision): Promise<void> {
+    const { ask, member } = this.#dependencies;
+    const { keyspace, primaries } = this.#task;
+    const request = { ...decision, kind: 'raise-watermarks', keyspace: keyspace.number } as const;
+    await Promise.all(
+      this.#opened.map((opened, index) => {
+        return opened && ask(primaries[index] as MemberIndex, { ...request, token: opened.token });
       }),
     );
-    return answers.every((answer) => answer.kind === 'raised');
+    await member.whenErased(keyspace.number, decision.slots);
   }
 
   /**
-   * The term that all primaries of a linearizable keyspace have promised; undefined if they differ.
-   * From then on nobody names a write of an earlier term. Otherwise the round could miss such a
-   * write, and a late copy of it would undo a delete that the round has erased.
+   * The slots in which all primaries of a linearizable keyspace have promised the same term, with
+   * that term. From then on nobody names a write of an earlier term. Otherwise the round could miss
+   * such a write, and a late copy of it would undo a delete that the round has erased.
    */
-  async #term(at: SlotAt): Promise<number | undefined> {
-    if (!this.#task.keyspace.isLinearizable) return 0;
-    const slots = SlotSet.of([at.slot]).toBits();
-    const request = { kind: 'read-terms', keyspace: at.keyspace, slots } as const;
-    const answers = await this.#all(this.#task.primaries, 'promises', request);
-    const [first, ...others] = answers?.map(({ terms: [told] }) => told?.term ?? 0) ?? [];
-    if (first !== undefined && others.every((term) => term === first)) return first;
+  async #terms(slots: readonly Slot[]): Promise<Map<Slot, number>> {
+    const { ask, context } = this.#dependencies;
+    const { keyspace, primaries } = this.#task;
+    const terms = new Map(slots.map((slot) => [slot, 0]));
+    if (!keyspace.isLinearizable || slots.length === 0) return terms;
+    const bits = SlotSet.of(slots).toBits();
+    const request = { kind: 'read-terms', keyspace: keyspace.number, slots: bits } as const;
+    const promised: Map<Slot, number>[] = [];
+    for (const answer of await Promise.all(primaries.map((member) => ask(member, request)))) {
+      if (answer.kind !== 'promises') return new Map();
+      promised.push(new Map(answer.terms.map(({ slot, term }) => [slot, term])));
+    }
+    const unequal: Slot[] = [];
+    for (const slot of slots) {
+      const [first = 0, ...others] = promised.map((each) => each.get(slot) ?? 0);
+      terms.set(slot, first);
+      if (others.some((term) => term !== first)) unequal.push(slot);
+    }
+    for (const slot of unequal) terms.delete(slot);
     // A read brings the term of the leader to all that have missed it.
-    const key = intentKeyOf(at.slot);
-    const { keyspace, view } = this.#task;
-    const [leader] = leadersOf(view, keyspace, at.slot) as [MemberIndex];
-    await this.#ask(leader, { kind: 'coordinate-get', keyspace: at.keyspace, key });
-    return undefined;
+    await fanOut(unequal, TERM_READS_AT_ONCE, (slot) => {
+      const [leader] = leadersOf(context.view, keyspace, slot) as [MemberIndex];
+      const key = intentKeyOf(slot);
+      return ask(leader, { kind: 'coordinate-get', keyspace: keyspace.number, key });
+    });
+    return terms;
   }
 
   /**
@@ -149,233 +176,136 @@ export class PurgeRound {
    * has. A second opening shows it that watermark, so that it continues as a new actor, later than
    * all watermarks.
    */
-  async #open(at: SlotAt): Promise<readonly Opened[] | undefined> {
-    let watermark = this.#context.watermarks.watermarkOf(at);
-    for (let openings = 0; openings < 2; openings++) {
-      const request = { ...at, kind: 'open-round', watermark } as const;
-      const opened = await this.#all(this.#task.primaries, 'opened', request);
-      if (opened === undefined) return undefined;
-      watermark = raisedWatermark(opened);
+  async #open(slots: readonly Slot[]): Promise<readonly PurgeOpened[] | undefined> {
+    const { watermarks } = this.#dependencies.context;
+    const keyspace = this.#task.keyspace.number;
+    let watermark = unionOf(slots.map((slot) => watermarks.watermarkOf({ keyspace, slot })));
+    for (let openings = 0; openings < 2 && slots.length > 0; openings++) {
+      this.#opened = await this.#openAt(this.#task.primaries, slots, watermark);
+      const opened = this.#opened.filter((each) => each !== undefined);
+      if (opened.length < this.#opened.length) return undefined;
+      watermark = unionOf(opened.flatMap((each) => each.slots.map((slot) => slot.watermark)));
       if (!opened.some(({ last }) => isAheadOf(watermark, last))) return opened;
     }
     return undefined;
   }
 
-  /**
-   * Empty if any fallback is away or still keeps hinted copies. The same holds for a stranger that
-   * was a primary before the slot moved. If it has left for good, it writes no more, and the
-   * primaries have taken over what it had.
-   */
-  async #openStrangers(at: SlotAt, watermark: VersionVector): Promise<readonly Reached[]> {
-    if (this.#strangers.size === 0) return [];
-    const { fallbacks, view } = this.#task;
-    const closed: Reached[] = [];
-    const asked = new Set(fallbacks);
-    for (const [number, last] of this.#strangers) {
-      const member = view.memberNumbered(number);
-      if (member !== undefined && view.isPresent(member)) asked.add(member);
-      else if (member !== undefined) closed.push({ last, watermark: EMPTY_VECTOR });
-    }
-    const members = [...asked];
-    const opened = await this.#all(members, 'opened', { ...at, kind: 'open-round', watermark });
-    if (opened === undefined || opened.some(({ last }) => isAheadOf(watermark, last))) return [];
-    const known = opened.filter((_, place) => {
-      return this.#strangers.has(view.nodeNumber(members[place] as MemberIndex));
-    });
-    return [...known, ...closed];
-  }
-
-  async #sync(opened: readonly Opened[]): Promise<boolean> {
-    const { keyspace, slot, primaries } = this.#task;
-    const absent = opened.map(
-      ({ watermark }): ObjectVersion => ({ context: watermark, siblings: [] }),
-    );
-    let from: KeyPosition | undefined = { slot, hash: 0 };
-    while (from !== undefined) {
-      const page = { from, toSlot: slot, count: KEYS_PER_PAGE } as const;
-      const request = { ...page, kind: 'list-slots', keyspace: keyspace.number } as const;
-      const listings = await this.#all(primaries, 'listing', request);
-      if (listings === undefined) return false;
-      from = commonEnd(listings);
-      const uneven = versionsByKey(listings, from)
-        .map((each): [KeyVersions, MemberIndex[]] => [each, this.#behind(each, absent)])
-        .filter(([, behind]) => behind.length > 0);
-      for (let i = 0; i < uneven.length; i += KEYS_AT_ONCE) {
-        const some = uneven.slice(i, i + KEYS_AT_ONCE);
-        const are = await Promise.all(some.map(([{ key }, who]) => this.#syncKey(key, who)));
-        if (are.includes(false)) return false;
-      }
-    }
-    return true;
-  }
-
-  /** The primaries that know less of the key than all of them together. */
-  #behind({ versions }: KeyVersions, absent: readonly ObjectVersion[]): MemberIndex[] {
-    const all = versions.map((version, place) => version ?? (absent[place] as ObjectVersion));
-    const merged = all.reduce((one, other) => mergeObjects(one, other));
-    for (const { actor, counter } of merged.context) {
-      const number = nodeNumberOf(actor);
-      if (actor === CUT || this.#numbers.has(number)) continue;
-      const last = this.#strangers.get(number);
-      const dot = { actor, counter };
-      if (last === undefined || compareDots(dot, last) > 0) this.#strangers.set(number, dot);
-    }
-    return this.#task.primaries.filter((_, place) => {
-      return isBehind(all[place] as ObjectVersion, merged);
-    });
-  }
-
-  async #syncKey(key: Buffer, behind: readonly MemberIndex[]): Promise<boolean> {
-    const { keyspace, slot, primaries } = this.#task;
-    const at: KeyAt = { keyspace: keyspace.number, slot, key };
-    const copies = await this.#all(primaries, 'object', { ...at, kind: 'read-object' });
-    if (copies === undefined) return false;
-    const objects = copies.flatMap(({ object }) => {
-      return object === undefined ? [] : [decodeObject(object)];
-    });
-    if (objects.length === 0) return true;
-    const merged = objects.reduce<StoredObject>(
-      (one, other) => resolved(keyspace, mergeObjects(one, other)),
-      objects[0] as StoredObject,
-    );
-    const object = encodeObject(merged);
-    const stored = await this.#all(behind, 'stored', { ...at, kind: 'store-copy', object });
-    return stored !== undefined;
-  }
-
-  /** The replies of all members; undefined if any of them is not of this kind. */
-  async #all<Kind extends Reply['kind']>(
+  async #openAt(
     members: readonly MemberIndex[],
-    kind: Kind,
-    request: Request,
-  ): Promise<Extract<Reply, { kind: Kind }>[] | undefined> {
-    const answers = await Promise.all(members.map((member) => this.#ask(member, request)));
-    const wanted = answers.filter((answer) => answer.kind === kind);
-    return wanted.length < answers.length
-      ? undefined
-      : (wanted as Extract<Reply, { kind: Kind }>[]);
+    slots: readonly Slot[],
+    watermark: VersionVector,
+  ): Promise<(PurgeOpened | undefined)[]> {
+    const { ask, context } = this.#dependencies;
+    const { epoch, keyspace } = this.#task;
+    const leader = context.view.nodeNumber(context.view.self);
+    const round = { keyspace: keyspace.number, leader, epoch };
+    const request = { ...round, kind: 'open-purge', slots, watermark } as const;
+    const answers = await Promise.all(members.map((member) => ask(member, request)));
+    return answers.map((answer) => (answer.kind === 'purge-opened' ? answer : undefined));
   }
-}
 
-export interface PurgeCounters {
-  watermarksRaised: number;
-  /** Tombstones and expired values that were erased. */
-  erased: number;
-}
-
-const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
-
-/**
- * The part of a member in purge rounds, whoever leads them.
- *
- *   open-round       The member reports its last dot. Until the watermark is raised, this process
- *                    must go on running and no other round of the slot may begin. A token proves
- *                    that.
- *   raise-watermark  All primaries are in sync up to the watermark. It is made durable, and then
- *                    deleted and expired keys under it are erased. No other node has to know,
- *                    because a tombstone under the watermark and an absent key mean the same.
- *
- * Invariants: a watermark is accepted only with a token of this process, so that a directory that
- * was emptied or went back in time gets no watermark that it did not earn. Nothing is erased under
- * a watermark that is not durable.
- */
-export class RoundMember {
-  readonly counters: PurgeCounters = { watermarksRaised: 0, erased: 0 };
-  readonly #context: ReplicationContext;
-  /** The token of the round that is open, for each slot of a keyspace that has one. */
-  readonly #tokens = new Map<string, number>();
-
-  constructor(context: ReplicationContext) {
-    this.#context = context;
+  /** The slots whose copies agree. */
+  async #compare(slots: readonly Slot[]): Promise<Set<Slot>> {
+    const { context, repair } = this.#dependencies;
+    const { clock, dead, engine, view } = context;
+    const { keyspace, primaries } = this.#task;
+    const others = primaries.filter((member) => member !== view.self);
+    const agreed = await new SnapshotComparison(this.#dependencies, keyspace, others).run(slots);
+    // The first time, hints may still be on their way, and deliver the difference at less cost.
+    const differing = slots.filter((slot) => {
+      const state = dead.at({ keyspace: keyspace.number, slot });
+      if (state === undefined) return false;
+      state.mismatches = agreed.has(slot) ? 0 : state.mismatches + 1;
+      const isSmall = engine.countOf(keyspace.number, slot) <= SMALL_SLOT_KEYS_MAX;
+      return state.mismatches > (isSmall ? 1 : LARGE_SLOT_MISMATCHES);
+    });
+    const untilMs = clock.monotonicMs() + REPAIR_MS_MAX;
+    while (differing.length > 0 && clock.monotonicMs() < untilMs) {
+      const synced = await syncAll(others, differing.splice(0, SLOTS_TOGETHER), (member, some) => {
+        return repair.run(member, keyspace, some);
+      });
+      for (const slot of synced) agreed.add(slot);
+    }
+    return agreed;
   }
 
   /**
-   * A node that is no primary thereby confirms that it keeps no hinted copies of the slot. Rejects
-   * if this node must continue as a new actor and its disk cannot record that.
+   * The dots of outsiders that the watermarks may cover, by slot. A slot has none if any fallback or
+   * outsider is away or still keeps hinted copies of it. An outsider that has left for good writes
+   * no more, and the primaries have taken over what it had.
    */
-  async open(request: OpenRequest): Promise<Reply> {
-    const { view, replica, actor, watermarks, hints, random } = this.#context;
-    const { keyspace, slot } = request;
-    replica.learnContext(request.watermark);
-    if (actor.isStale) await actor.renewed();
-    const token = random.u32();
-    const last = actor.skipAhead();
-    // A transaction whose intent has an earlier dot may still have to write its keys. The round
-    // must find them, because it erases the intent.
-    await replica.whenWritten(request);
-    const configured = view.keyspace(keyspace, slot);
-    if (view.otherSide(configured, slot) !== undefined) return refused('the slot moves');
-    const isPrimary = view.primaries(configured, slot).includes(view.self);
-    if (isPrimary) this.#tokens.set(nameOf(request), token);
-    else if (await hints.isAny(slot)) return refused('it keeps writes of the slot for others');
-    const watermark = watermarks.watermarkOf(request);
-    return { kind: 'opened', token, last, wallMs: view.erasableMs(), watermark };
-  }
-
-  /** Ends all rounds, because the slots may have other primaries from here on. */
-  leaveAll(): void {
-    this.#tokens.clear();
-  }
-
-  /** Ends this node's part in a round of the slot, because its data has been dropped. */
-  leave(at: SlotAt): void {
-    this.#tokens.delete(nameOf(at));
-  }
-
-  /** Resolves when the watermark is durable, and erases afterwards. Rejects as Engine.write. */
-  async raise(request: LocalRaiseRequest): Promise<Reply> {
-    const { replica, watermarks } = this.#context;
-    const { token, watermark } = request;
-    if (this.#tokens.get(nameOf(request)) !== token) return refused('it is in no such round');
-    this.#tokens.delete(nameOf(request));
-    if (replica.learnContext(watermark)) return refused('its directory went back in time');
-    await watermarks.raise(request, watermark, request.coveredTime ?? replica.time);
-    this.counters.watermarksRaised += 1;
-    this.#eraseDead(request);
-    return { kind: 'raised' };
-  }
-
-  /** Dead data that was written meanwhile is left to the next round. Never rejects. */
-  async #eraseDead(request: RaiseRequest): Promise<void> {
-    const { dead, log } = this.#context;
-    const slot = dead.at(request);
-    if (slot === undefined) return;
-    const { notes } = slot;
-    try {
-      dead.settle(slot, notes, await this.#eraseIn(request));
-    } catch (error) {
-      // A disk that refuses this refuses writes, and says so there; the mark stays.
-      log.warn('deleted keys not erased', { slot: request.slot, why: messageOf(error) });
+  async #confirmOutsiders(
+    opened: readonly PurgeOpened[],
+    agreed: ReadonlySet<Slot>,
+    watermark: VersionVector,
+  ): Promise<Map<Slot, VersionVector>> {
+    const { peers, view } = this.#dependencies.context;
+    const seen = new Map<Slot, VersionVector>();
+    for (const { slot, watermark: dots } of opened.flatMap(({ outsiders }) => outsiders)) {
+      if (agreed.has(slot)) seen.set(slot, mergeVectors(seen.get(slot) ?? EMPTY_VECTOR, dots));
     }
-  }
-
-  /** The wall-clock time at which the first remaining object dies; Infinity if none ever does. */
-  async #eraseIn({ keyspace, slot, nowMs }: RaiseRequest): Promise<number> {
-    const { engine, replica, watermarks, clock } = this.#context;
-    const watermark = watermarks.watermarkOf({ keyspace, slot });
-    let nextMs = Number.POSITIVE_INFINITY;
-    let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot as Slot };
-    while (range !== undefined) {
-      const page = await engine.scan(range, PAGE);
-      for (const { key, value } of page.entries) {
-        const version = readVersion(new ByteReader(value));
-        const isDead = isErasable(version, watermark, nowMs);
-        if (isDead && (await replica.erase({ keyspace, slot, key }, nowMs))) {
-          this.counters.erased += 1;
-        } else nextMs = Math.min(nextMs, deadFrom(version));
-      }
-      range = page.next;
-      if (range !== undefined) await new Promise<void>((resolve) => clock.after(0, resolve));
+    const asked = new Map<Slot, readonly MemberIndex[]>();
+    for (const [slot, dots] of seen) {
+      const writers = dots.flatMap(({ actor }) => view.memberNumbered(nodeNumberOf(actor)) ?? []);
+      const present = writers.filter((member) => view.isPresent(member));
+      asked.set(slot, [...view.fallbacks(this.#task.keyspace, slot), ...present]);
     }
-    return nextMs;
+    const members = [...new Set([...asked.values()].flat())].filter((member) => {
+      const isOutsider = !this.#task.primaries.includes(member);
+      return isOutsider && view.isAlive(member) && peers.supports(member, 'group-purge') === true;
+    });
+    const replies = await this.#openAt(members, [...seen.keys()], watermark);
+    const confirmed = new Map<MemberIndex, { last: Dot; slots: ReadonlySet<Slot> }>();
+    for (const [index, reply] of replies.entries()) {
+      if (reply === undefined || isAheadOf(watermark, reply.last)) continue;
+      const slots = new Set(reply.slots.map(({ slot }) => slot));
+      confirmed.set(members[index] as MemberIndex, { last: reply.last, slots });
+    }
+    const covered = new Map<Slot, VersionVector>();
+    for (const [slot, dots] of seen) {
+      if (!asked.get(slot)?.every((member) => confirmed.get(member)?.slots.has(slot))) continue;
+      const closed = dots.flatMap((dot) => {
+        const member = view.memberNumbered(nodeNumberOf(dot.actor));
+        if (member === undefined) return [];
+        const last = view.isPresent(member) ? (confirmed.get(member)?.last as Dot) : dot;
+        return [[{ actor: last.actor, counter: last.counter, isClosed: true } as const]];
+      });
+      covered.set(slot, unionOf(closed));
+    }
+    return covered;
   }
 }
 
-function refused(why: string): Reply {
-  const fix = 'Nothing: another round will follow.';
-  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
+/** What the primaries are told at the end of a round. */
+type Decision = Pick<LocalRaiseRequest, 'slots' | 'swept' | 'nowMs' | 'coveredTime'>;
+
+const NOTHING: Decision = { slots: [], swept: [], nowMs: 0 };
+
+/** The next watermarks of the slots that all primaries have opened. */
+function watermarksAfter(opened: readonly PurgeOpened[]): Map<Slot, VersionVector> {
+  const dots = raisedWatermark(opened.map(({ last }) => ({ last, watermark: EMPTY_VECTOR })));
+  let watermarks: Map<Slot, VersionVector> | undefined;
+  for (const { slots } of opened) {
+    const common = new Map<Slot, VersionVector>();
+    for (const { slot, watermark } of slots) {
+      const before = watermarks === undefined ? dots : watermarks.get(slot);
+      if (before !== undefined) common.set(slot, mergeVectors(before, watermark));
+    }
+    watermarks = common;
+  }
+  return watermarks ?? new Map();
 }
 
-function nameOf({ keyspace, slot }: SlotAt): string {
-  return `${keyspace}:${slot}`;
+function unionOf(vectors: Iterable<VersionVector>): VersionVector {
+  return [...new Set(vectors)].reduce(mergeVectors, EMPTY_VECTOR);
+}
+
+/** Makes equal watermarks the same object, which is sent, encoded and kept in memory once. */
+function shareVectors(slots: readonly SlotWatermark[]): SlotWatermark[] {
+  const distinct: VersionVector[] = [];
+  return slots.map(({ slot, watermark }) => {
+    const same = distinct.find((each) => descends(each, watermark) && descends(watermark, each));
+    if (same === undefined) distinct.push(watermark);
+    return { slot, watermark: same ?? watermark };
+  });
 }

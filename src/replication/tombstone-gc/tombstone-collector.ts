@@ -1,11 +1,14 @@
-// Leads purge rounds (purge-round.ts) for slots with deleted or expired keys. As a rule it leads
-// a few at once, with pauses, because no client waits for the space. While the disk is full it
-// leads many at once, without pauses. If a primary is away, the slot waits for it, however long.
-// The first primary of a slot leads; the others do so only if it does not.
+// Leads purge rounds (purge-round.ts) for slots with deleted or expired keys. It collects the slots
+// that are due, and starts one round for all that have the same primaries. If a primary is away, the
+// slot waits for it, however long. The first primary of a slot leads; the others do so only if it
+// does not.
 
 import { messageOf } from '../../base/errors.ts';
-import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
+import type { DigestSnapshots } from '../anti-entropy/digest-snapshots.ts';
+import { PacedWindow } from '../anti-entropy/paced-window.ts';
+import { SlotRepair } from '../anti-entropy/slot-repair.ts';
 import type { BaseContext, ReplicationContext } from '../context.ts';
 import { TermBook } from '../linearizable/term-book.ts';
 import { fallbackCoordinators, type MemberIndex } from '../protocol/cluster-view.ts';
@@ -20,139 +23,260 @@ import {
   readPurgeRecord,
 } from '../replica/purge-watermarks.ts';
 import { readableEntries } from '../replica/readable-entries.ts';
-import { type Ask, type PurgeCounters, PurgeRound, type RoundTask } from './purge-round.ts';
+import { type Ask, PurgeRound, type RoundDependencies, type RoundTask } from './purge-round.ts';
+import type { RoundMember } from './round-member.ts';
+import { SWEEP_KEYS_MAX } from './sweep-pace.ts';
 
 /** Number of checks for due slots in the time that a slot rests. */
-const LOOKS_PER_REST = 10;
-/** Length of the pause after a round, as a multiple of the duration of the round. */
-const PAUSE_FACTOR = 20;
+const CHECKS_PER_REST = 10;
+/** Most of a round is waiting, and a slow round must not hold up the others. */
+const ROUNDS_AT_ONCE = 4;
+/** Each step of a round this large keeps a node busy for a millisecond or two. */
+const ROUND_SLOTS_MAX = 1_024;
+/** The same while the disk is full, and has little room for the watermarks. */
+const FULL_ROUND_SLOTS_MAX = 64;
+/** While the index of dead keys is nearly full, slots rest for this part of the usual time. */
+const CROWDED_REST_SHARE = 1 / 5;
+/** Each round that leaves only blocked keys behind doubles the rest of the slot, up to 16 times. */
+const DOUBLINGS_MAX = 4;
 /**
- * Concurrent rounds while the disk is full and writes wait for room. Most of a round is waiting,
- * and concurrent rounds share frames and syncs.
+ * A slot keeps its mark for so many rests after its last dead key, because the write that needs a
+ * new mark is slower than other writes.
  */
-const ROUNDS_MAX = 32;
-/** The same if slots are large, because each round then reads much. */
-const ROUNDS_MIN = 8;
-const ROUNDS_BYTES = 8 * 1024 * 1024;
-/** While there is room it leads only one of so many, and pauses after them. */
-const CALM_PART = 4;
-/** Each round that leaves dead data behind doubles the rest of the slot, up to 128 times. */
-const DOUBLINGS_MAX = 7;
-/** Longest pause after a round, as a multiple of the rest of a slot. */
-const PAUSE_RESTS_MAX = 12;
+const MARK_RESTS = 12;
+/** Number of marks that one check removes. */
+const MARK_REMOVALS_MAX = 1_024;
+/** Rests until the next check of a slot that cannot be purged at the moment, and of any slot. */
+const RETRY_RESTS = 1;
+const CHECK_RESTS_MAX = 4;
 const SAY_MS = 60_000;
 
-interface RoundTerms {
+interface CollectorOptions {
   readonly ask: Ask;
-  /** What this node has done in purge rounds, whoever led them. */
-  readonly counters: PurgeCounters;
-  /** Milliseconds between a delete and the round that erases it, so that a round serves many. */
+  readonly member: RoundMember;
+  readonly snapshots: DigestSnapshots;
+  /** Milliseconds between the rounds of a slot, so that a round serves many deletes. */
   readonly restMs: number;
+}
+
+/** The slots that are due, and have the same primaries. */
+interface Group extends RoundTask {
+  readonly slots: Slot[];
+  readonly isSweep: boolean;
+}
+
+/** The clocks and the state of the disk at one check. */
+interface Moment {
+  /** Monotonic time. */
+  readonly nowMs: number;
+  readonly wallMs: number;
+  readonly erasableMs: number;
+  readonly isFull: boolean;
 }
 
 export class TombstoneCollector {
   readonly #context: ReplicationContext;
-  readonly #rounds: RoundTerms;
+  readonly #options: CollectorOptions;
+  readonly #window = new PacedWindow();
+  readonly #dependencies: RoundDependencies;
+  /** The rounds that wait for their turn. */
+  #queue: Group[] = [];
+  readonly #running = new Set<Group>();
   #timer: Timer | undefined;
   #isClosed = false;
-  /** Whether the disk of this node was full at the last check. */
-  #isFull = false;
+  /** Whether slots were due that no sweep has taken yet. */
+  #hasWaitingSweeps = false;
+  #wasCrowded = false;
   #saidMs = 0;
   #saidErased = 0;
   /** Members for which the log already says that slots wait. */
   #missed = new Set<MemberIndex>();
 
-  constructor(context: ReplicationContext, rounds: RoundTerms) {
+  constructor(context: ReplicationContext, options: CollectorOptions) {
     this.#context = context;
-    this.#rounds = rounds;
+    this.#options = options;
+    this.#dependencies = { ...options, context, repair: new SlotRepair(context, this.#window) };
   }
 
   start(): void {
-    this.#later(this.#idleMs);
+    this.#checkLater(this.#options.restMs / CHECKS_PER_REST);
   }
 
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
+    this.#window.close();
   }
 
-  /** Number of slots that wait for each member that is away. */
+  /** Number of slots that wait for each member that is away, or runs an earlier release. */
   waiting(): Map<MemberIndex, number> {
     const { dead, view } = this.#context;
     const waiting = new Map<MemberIndex, number>();
-    let isAnyAway = false;
+    let isAnyMissing = false;
     for (let member = 0; member < view.memberCount; member++) {
-      if (view.isPresent(member) && !view.isAlive(member)) isAnyAway = true;
+      if (view.isPresent(member) && !this.#takesPart(member)) isAnyMissing = true;
     }
-    if (!isAnyAway) return waiting;
+    if (!isAnyMissing) return waiting;
     const erasableMs = view.erasableMs();
     for (const slot of dead.all()) {
       const keyspace = slot.deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
       if (keyspace === undefined) continue;
       for (const member of view.primaries(keyspace, slot.slot)) {
-        if (view.isAlive(member)) continue;
-        waiting.set(member, (waiting.get(member) ?? 0) + 1);
+        if (!this.#takesPart(member)) waiting.set(member, (waiting.get(member) ?? 0) + 1);
       }
     }
     return waiting;
   }
 
-  get #idleMs(): number {
-    return this.#rounds.restMs / LOOKS_PER_REST;
+  #takesPart(member: MemberIndex): boolean {
+    const { peers, view } = this.#context;
+    if (member === view.self) return true;
+    return view.isAlive(member) && peers.supports(member, 'group-purge') === true;
   }
 
-  #later(ms: number): void {
-    if (this.#isClosed) return;
-    this.#timer = this.#context.clock.about(ms, () => this.#run());
+  #checkLater(ms: number): void {
+    this.#timer?.cancel();
+    if (!this.#isClosed) this.#timer = this.#context.clock.about(ms, () => this.#check());
   }
 
-  async #run(): Promise<void> {
-    const { admission, clock, engine } = this.#context;
-    const fromMs = clock.monotonicMs();
-    this.#say(fromMs);
-    const { dataBytes, state } = engine.condition();
-    this.#isFull = state === 'disk-full';
-    const mayLead = this.#isFull || !admission.isBusy;
-    const most = roundsAtOnce(dataBytes);
-    const isDone = mayLead && (await this.#lead(this.#isFull ? most : Math.ceil(most / CALM_PART)));
-    const pauseMs = this.#isFull ? 0 : (clock.monotonicMs() - fromMs) * PAUSE_FACTOR;
-    this.#later(isDone ? Math.min(pauseMs, PAUSE_RESTS_MAX * this.#rounds.restMs) : this.#idleMs);
-  }
-
-  /** Leads at most `countMax` due rounds concurrently. Returns whether there were any. */
-  async #lead(countMax: number): Promise<boolean> {
-    const { log } = this.#context;
-    const rounds: Promise<boolean>[] = [];
+  #check(): void {
+    const { clock, dead } = this.#context;
+    this.#say(clock.monotonicMs());
+    dead.tick();
     try {
-      for (const task of this.#due()) {
-        rounds.push(new PurgeRound(this.#rounds.ask, this.#context, task).run());
-        if (rounds.length === countMax) break;
-      }
-      await Promise.all(rounds);
+      if (this.#queue.length === 0) this.#queue = this.#dueRounds();
     } catch (error) {
-      // A disk that refuses this also refuses writes, which report it.
-      log.warn('deleted keys not forgotten', { why: messageOf(error) });
+      this.#warn(error);
     }
-    return rounds.length > 0;
+    this.#startRounds();
+    this.start();
   }
 
-  /** Yields the due rounds and marks their slots as tried. Throws as Engine.write. */
-  *#due(): Iterable<RoundTask> {
-    const { dead, view } = this.#context;
-    for (const slot of this.#isFull ? inDiskOrder(dead.all()) : dead.all()) {
-      const keyspace = this.#isDead(slot) ? this.#keyspaceOf(slot) : undefined;
-      if (keyspace === undefined) continue;
-      const primaries = view.primaries(keyspace, slot.slot);
-      const place = primaries.indexOf(view.self);
-      // A fallback removes its copies when their owners have them, so it purges nothing.
-      if (!view.holders(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
-      if (place < 0 || !this.#isRested(slot, place)) continue;
-      if (!primaries.every((member) => view.isAlive(member))) continue;
-      if (view.otherSide(keyspace, slot.slot) !== undefined) continue;
-      dead.tried(slot);
-      const fallbacks = view.fallbacks(keyspace, slot.slot);
-      yield { keyspace, slot: slot.slot, primaries, fallbacks, view };
+  #startRounds(): void {
+    while (this.#running.size < ROUNDS_AT_ONCE && !this.#isClosed) {
+      const group = this.#queue.shift();
+      if (group === undefined) return;
+      void this.#lead(group);
     }
+  }
+
+  async #lead(group: Group): Promise<void> {
+    this.#running.add(group);
+    try {
+      await new PurgeRound(this.#dependencies, group).run();
+    } catch (error) {
+      this.#warn(error);
+    }
+    this.#running.delete(group);
+    this.#startRounds();
+    if (group.isSweep && this.#hasWaitingSweeps && this.#maySweep) this.#checkLater(0);
+  }
+
+  /** A disk that refuses this also refuses writes, which report it. */
+  #warn(error: unknown): void {
+    if (this.#isClosed) return;
+    this.#context.log.warn('deleted keys not forgotten', { why: messageOf(error) });
+  }
+
+  get #maySweep(): boolean {
+    if (this.#options.member.sweeps.isPaused) return false;
+    return ![...this.#running].some(({ isSweep }) => isSweep);
+  }
+
+  /** Marks the due slots as tried. Throws as Engine.write. */
+  #dueRounds(): Group[] {
+    const { clock, engine, view } = this.#context;
+    const isFull = engine.condition().state === 'disk-full';
+    const [nowMs, wallMs, erasableMs] = [clock.monotonicMs(), view.wallMs(), view.erasableMs()];
+    const due = this.#dueSlots({ nowMs, wallMs, erasableMs, isFull });
+    const needsSweep = (slot: DeadSlot) => slot.index.unindexedFromMs <= erasableMs;
+    const unindexed = due.filter(needsSweep);
+    const swept = this.#maySweep ? this.#nextToSweep(unindexed) : [];
+    if (this.#maySweep) this.#hasWaitingSweeps = false;
+    if (swept.length < unindexed.length) this.#hasWaitingSweeps = true;
+    const rounds: Group[] = [];
+    const filling = new Map<string, Group>();
+    for (const slot of [...due.filter((each) => !needsSweep(each)), ...swept]) {
+      const keyspace = view.keyspace(slot.keyspace, slot.slot);
+      const primaries = view.primaries(keyspace, slot.slot);
+      const isSweep = needsSweep(slot);
+      const name = `${slot.keyspace} ${isSweep} ${primaries}`;
+      let group = filling.get(name);
+      if (
+        group === undefined ||
+        group.slots.length >= (isFull ? FULL_ROUND_SLOTS_MAX : ROUND_SLOTS_MAX)
+      ) {
+        group = { keyspace, primaries, epoch: view.epoch, isSweep, slots: [] };
+        filling.set(name, group);
+        rounds.push(group);
+      }
+      group.slots.push(slot.slot);
+      slot.triedMs = nowMs;
+    }
+    return rounds;
+  }
+
+  /** The slots that have waited longest, as many as one sweep takes. */
+  #nextToSweep(unindexed: readonly DeadSlot[]): DeadSlot[] {
+    const { engine } = this.#context;
+    const chosen: DeadSlot[] = [];
+    let keys = 0;
+    for (const slot of unindexed.toSorted((one, other) => one.triedMs - other.triedMs)) {
+      if (keys >= SWEEP_KEYS_MAX) break;
+      chosen.push(slot);
+      keys += engine.countOf(slot.keyspace, slot.slot);
+    }
+    return chosen;
+  }
+
+  /** Also removes the marks that are not needed any more. Throws as Engine.write. */
+  #dueSlots(moment: Moment): DeadSlot[] {
+    const { dead } = this.#context;
+    const { nowMs } = moment;
+    const { isCrowded } = dead;
+    const restMs = this.#options.restMs * (isCrowded ? CROWDED_REST_SHARE : 1);
+    const checksAll =
+      (isCrowded && !this.#wasCrowded) || (this.#hasWaitingSweeps && this.#maySweep);
+    this.#wasCrowded = isCrowded;
+    const due: DeadSlot[] = [];
+    let removals = 0;
+    for (const slot of checksAll ? dead.all() : dead.toCheck(nowMs)) {
+      if (slot.deadFromMs !== Number.POSITIVE_INFINITY) {
+        const rests = this.#restsLeft(slot, moment, restMs);
+        if (rests <= 0) due.push(slot);
+        // The clocks may step, and the topology may change.
+        dead.checkAt(slot, nowMs + restMs * (rests <= 0 ? 1 : Math.min(rests, CHECK_RESTS_MAX)));
+        continue;
+      }
+      const unusedMs = slot.triedMs + MARK_RESTS * this.#options.restMs;
+      if (nowMs < unusedMs) dead.checkAt(slot, unusedMs);
+      else if (removals++ < MARK_REMOVALS_MAX) dead.clear(slot);
+    }
+    return due;
+  }
+
+  /** The number of rests before this node may lead a round of the slot. Throws as Engine.write. */
+  #restsLeft(
+    slot: DeadSlot,
+    { erasableMs, isFull, nowMs, wallMs }: Moment,
+    restMs: number,
+  ): number {
+    const { dead, view } = this.#context;
+    const { deadFromMs } = slot;
+    // Expired keys may have been written long ago, so their rest begins when they expire. Otherwise
+    // all primaries would lead at once.
+    const rests = Math.min(nowMs - slot.triedMs, wallMs - deadFromMs) / restMs;
+    if (rests < 1) return 1 - rests;
+    const keyspace = deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
+    if (keyspace === undefined || this.#options.member.isBusy(slot)) return RETRY_RESTS;
+    // A fallback removes its copies when their owners have them, so it purges nothing.
+    if (!view.holders(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
+    const primaries = view.primaries(keyspace, slot.slot);
+    const rank = primaries.indexOf(view.self);
+    if (rank < 0 || view.otherSide(keyspace, slot.slot) !== undefined) return RETRY_RESTS;
+    if (!primaries.every((each) => this.#takesPart(each))) return RETRY_RESTS;
+    const doublings = isFull ? 0 : Math.min(Math.max(0, slot.tries - 1), DOUBLINGS_MAX);
+    return (1 + 2 * rank) * 2 ** doublings - rests;
   }
 
   /** Undefined if the keyspace has been removed from the configuration. */
@@ -162,29 +286,12 @@ export class TombstoneCollector {
     return isConfigured ? view.keyspace(number, slot) : undefined;
   }
 
-  #isDead({ deadFromMs }: DeadSlot): boolean {
-    return deadFromMs <= this.#context.view.erasableMs();
-  }
-
-  /**
-   * `place` is the index of this node among the primaries. Expired keys may have been written long
-   * ago, so their rest begins when they expire. Otherwise all primaries would lead at once and end
-   * each other's rounds.
-   */
-  #isRested(slot: DeadSlot, place: number): boolean {
-    const { clock, view } = this.#context;
-    const doublings = this.#isFull ? 0 : Math.min(slot.tries, DOUBLINGS_MAX);
-    const patience = (1 + 2 * place) * 2 ** doublings;
-    const triedForMs = clock.monotonicMs() - slot.triedMs;
-    return Math.min(triedForMs, view.wallMs() - slot.deadFromMs) >= this.#rounds.restMs * patience;
-  }
-
   /** Logs the number of erased keys, and once each member for which slots wait. */
   #say(nowMs: number): void {
     if (nowMs - this.#saidMs < SAY_MS) return;
     this.#saidMs = nowMs;
     const { view, log } = this.#context;
-    const { counters } = this.#rounds;
+    const { counters } = this.#options.member;
     const count = counters.erased - this.#saidErased;
     if (count > 0) log.info('deleted keys forgotten', { count });
     this.#saidErased = counters.erased;
@@ -195,21 +302,6 @@ export class TombstoneCollector {
     }
     this.#missed = new Set(waiting.keys());
   }
-}
-
-/**
- * Neighbouring slots come together, so that the compaction of a few tables soon frees much space.
- * Slots that were tried in vain come last.
- */
-function inDiskOrder(slots: Iterable<DeadSlot>): DeadSlot[] {
-  return [...slots].sort((one, other) => {
-    return one.tries - other.tries || one.keyspace - other.keyspace || one.slot - other.slot;
-  });
-}
-
-function roundsAtOnce(dataBytes: number): number {
-  const slotBytes = dataBytes / SLOT_COUNT;
-  return Math.max(ROUNDS_MIN, Math.min(ROUNDS_MAX, Math.floor(ROUNDS_BYTES / slotBytes)));
 }
 
 /** What a node knows of purging when it starts: its watermarks, and the slots with dead data. */

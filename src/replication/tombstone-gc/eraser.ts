@@ -1,0 +1,189 @@
+// Erases the dead keys of slots whose watermarks have been raised. It reads the keys that the index
+// lists as dead (dead-slots.ts), or sweeps the slot. Either way, each key is checked again when it
+// is erased, and a key that stays returns to the index.
+
+import { ByteReader } from '../../base/bytes.ts';
+import { messageOf } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { nodeNumberOf } from '../../causality/dot.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import type { ObjectVersion } from '../../causality/siblings.ts';
+import { CUT, descends, EMPTY_VECTOR, mergeVectors } from '../../causality/version-vector.ts';
+import type { ScanRange } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../context.ts';
+import type { SlotAt } from '../protocol/messages.ts';
+import type { DeadSlot, SlotIndex } from '../replica/dead-slots.ts';
+import { deadFrom } from '../replica/purge-watermarks.ts';
+import type { SweepPace } from './sweep-pace.ts';
+
+export interface PurgeCounters {
+  /** Counted for each slot of a round. */
+  watermarksRaised: number;
+  /** Tombstones and expired values that were erased. */
+  erased: number;
+  /** Keys that were read in search of them. */
+  keysRead: number;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
+/** After so many keys, which take a few milliseconds, other work runs. */
+const STEP_KEYS = 1_000;
+const DISK_READS_AT_ONCE = 32;
+
+/** The work for one round. */
+interface Pass {
+  /** What expires by this wall-clock time is dead. */
+  readonly nowMs: number;
+  /** Keys since the last pause. */
+  keys: number;
+  /** Keys that are being read from disk. These promises never reject. */
+  pending: Promise<void>[];
+  /** The slots in which keys were erased, and the slots in which dead keys were left. */
+  readonly progressed: Set<DeadSlot>;
+  readonly blocked: Set<DeadSlot>;
+  failure: unknown;
+}
+
+export class Eraser {
+  readonly #context: ReplicationContext;
+  readonly #counters: PurgeCounters;
+  readonly #pace: SweepPace;
+
+  constructor(context: ReplicationContext, counters: PurgeCounters, pace: SweepPace) {
+    this.#context = context;
+    this.#counters = counters;
+    this.#pace = pace;
+  }
+
+  /** Dead data that was written since the round began is left to the next round. Never rejects. */
+  async erase(slots: readonly SlotAt[], swept: ReadonlySet<Slot>, nowMs: number): Promise<void> {
+    const { dead, log } = this.#context;
+    const sets = { progressed: new Set<DeadSlot>(), blocked: new Set<DeadSlot>() };
+    const pass: Pass = { nowMs, keys: 0, pending: [], ...sets, failure: undefined };
+    const marked = slots.flatMap((at) => dead.at(at) ?? []).sort((a, b) => a.slot - b.slot);
+    for (const slot of marked) {
+      slot.isErasing = true;
+      slot.outsiders = EMPTY_VECTOR;
+    }
+    for (const slot of marked) {
+      if (swept.has(slot.slot)) continue;
+      for (const key of slot.index.keys.takeDead(nowMs)) {
+        this.#counters.keysRead += 1;
+        if (this.#eraseKey(pass, slot, key)) await this.#pause(pass);
+      }
+    }
+    await this.#sweepAll(
+      pass,
+      marked.filter(({ slot }) => swept.has(slot)),
+    );
+    await Promise.all(pass.pending);
+    for (const slot of marked) {
+      slot.isErasing = false;
+      dead.checkAt(slot, 0);
+      slot.tries = pass.blocked.has(slot) && !pass.progressed.has(slot) ? slot.tries + 1 : 0;
+    }
+    // A disk that refuses this refuses writes, and says so there.
+    if (pass.failure !== undefined) {
+      log.warn('deleted keys not erased', { why: messageOf(pass.failure) });
+    }
+  }
+
+  async #sweepAll(pass: Pass, slots: readonly DeadSlot[]): Promise<void> {
+    if (slots.length === 0) return;
+    const { clock, dead } = this.#context;
+    const fromMs = clock.monotonicMs();
+    const cost = { keys: 0, deadKeys: 0 };
+    for (const slot of slots) {
+      const found = dead.beginSweep(slot);
+      try {
+        await this.#sweep(pass, slot, found, cost);
+      } catch (error) {
+        pass.failure = error;
+        pass.blocked.add(slot);
+        found.unindexedFromMs = 0;
+      }
+      dead.endSweep(slot, found);
+    }
+    this.#counters.keysRead += cost.keys;
+    this.#pace.record({ ...cost, ms: clock.monotonicMs() - fromMs });
+  }
+
+  async #sweep(
+    pass: Pass,
+    slot: DeadSlot,
+    found: SlotIndex,
+    cost: { keys: number; deadKeys: number },
+  ): Promise<void> {
+    const { dead, engine } = this.#context;
+    const { keyspace } = slot;
+    let range: ScanRange | undefined = { keyspace, fromSlot: slot.slot, toSlot: slot.slot };
+    while (range !== undefined) {
+      const page = await engine.scan(range, PAGE);
+      for (const { key, value } of page.entries) {
+        const fromMs = deadFrom(readVersion(new ByteReader(value)));
+        if (fromMs <= pass.nowMs) {
+          cost.deadKeys += 1;
+          if (this.#eraseKey(pass, slot, key)) await this.#pause(pass);
+        } else if (fromMs !== NEVER) dead.addTo(found, key, fromMs);
+      }
+      cost.keys += page.entries.length;
+      pass.keys += page.entries.length + 1;
+      if (pass.keys >= STEP_KEYS) await this.#pause(pass);
+      range = page.next;
+    }
+  }
+
+  /** Begins to erase the key. Returns whether the caller must pause. */
+  #eraseKey(pass: Pass, slot: DeadSlot, key: Buffer): boolean {
+    const { dead, replica } = this.#context;
+    const at = { keyspace: slot.keyspace, slot: slot.slot, key };
+    // The mark of a slot that was dropped meanwhile is gone, and so is the key.
+    const keep = (fromMs: number) => dead.at(slot) === slot && dead.note(at, fromMs);
+    const count = (isErased: boolean) => {
+      if (!isErased) return;
+      this.#counters.erased += 1;
+      pass.progressed.add(slot);
+    };
+    const fail = (error: unknown) => {
+      pass.failure = error;
+      pass.blocked.add(slot);
+      keep(0);
+    };
+    try {
+      const erasing = replica.erase(at, pass.nowMs, (object) => {
+        const fromMs = deadFrom(object);
+        if (fromMs !== NEVER) keep(fromMs);
+        if (fromMs <= pass.nowMs) this.#noteBlocked(pass, slot, object);
+      });
+      if (erasing instanceof Promise) pass.pending.push(erasing.then(count, fail));
+      else count(erasing);
+    } catch (error) {
+      fail(error);
+    }
+    pass.keys += 1;
+    return pass.keys >= STEP_KEYS || pass.pending.length >= DISK_READS_AT_ONCE;
+  }
+
+  /** Records the dots of outsiders in a dead object that the watermark does not cover. */
+  #noteBlocked(pass: Pass, slot: DeadSlot, { context }: ObjectVersion): void {
+    const { view, watermarks } = this.#context;
+    const watermark = watermarks.watermarkOf(slot);
+    const primaries = view.primaries(view.keyspace(slot.keyspace, slot.slot), slot.slot);
+    const outsiders = context.filter((entry) => {
+      if (entry.actor === CUT || descends(watermark, [entry])) return false;
+      return !primaries.some((member) => view.nodeNumber(member) === nodeNumberOf(entry.actor));
+    });
+    // The next round can cover dots of primaries, so only outsiders are a reason to back off.
+    if (outsiders.length === 0) return;
+    slot.outsiders = mergeVectors(slot.outsiders, outsiders);
+    pass.blocked.add(slot);
+  }
+
+  async #pause(pass: Pass): Promise<void> {
+    await Promise.all(pass.pending.splice(0));
+    if (pass.keys < STEP_KEYS) return;
+    pass.keys = 0;
+    await new Promise<void>((resolve) => this.#context.clock.after(0, resolve));
+  }
+}
