@@ -1,7 +1,7 @@
 // This node's part in a comparison of slots that clients keep writing to (snapshot-comparison.ts).
-// A snapshot consists of the digests of some slots at one moment. While it is open, the node records
-// which keys of these slots change, and how their digests change. So it can tell what each key
-// contributed to the snapshot, without keeping old copies.
+// A snapshot consists of the digests of some slots at one moment. While it is open, the node
+// records which keys of these slots change, and how their digests change. So it can tell what each
+// key contributed to the snapshot, without keeping old copies.
 //
 // The record is bounded, and nothing relies on its completeness: if it lacks a change, the digests
 // fail to match, and the slot is compared in another way.

@@ -215,7 +215,9 @@ function readKey(r: ByteReader): SlotKey {
   return { slot: readSlot(r), key: r.bytes() };
 }
 
-/** The slots of a round share few vectors, so each vector is written once, and slots refer to it. */
+/**
+ * The slots of a round share few vectors, so each vector is written once, and slots refer to it.
+ */
 function writeSlotVectors(w: ByteWriter, slots: readonly SlotWatermark[]): void {
   const vectors = [...new Set(slots.map(({ watermark }) => watermark))];
   const indexes = new Map(vectors.map((vector, index) => [vector, index]));

@@ -67,8 +67,8 @@ export class DeadSlot implements SlotAt {
 class SlotTable {
   readonly slots = new Array<DeadSlot | undefined>(SLOT_COUNT).fill(undefined);
   /**
-   * The monotonic time before which a slot needs no check; Infinity without a mark. A pass over this
-   * array takes microseconds, and a pass over the objects of all slots takes milliseconds.
+   * The monotonic time before which a slot needs no check; Infinity without a mark. A pass over
+   * this array takes microseconds, and a pass over the objects of all slots takes milliseconds.
    */
   readonly checkMs = new Float64Array(SLOT_COUNT).fill(NEVER);
   count = 0;

@@ -11,8 +11,9 @@
 //
 // A round (purge-round.ts) raises the watermark: each primary of the slot reports its last dot, and
 // then their copies are shown to be equal, or made equal. After that, all of them have every write
-// up to the reported dots. Earlier incarnations of a primary write no more, and at least one primary
-// has each of their acknowledged writes, so the watermark covers these incarnations as a whole.
+// up to the reported dots. Earlier incarnations of a primary write no more, and at least one
+// primary has each of their acknowledged writes, so the watermark covers these incarnations as a
+// whole.
 //
 // After Gonçalves, Almeida, Baquero, Fonte: "DottedDB: Anti-Entropy without Merkle Trees, Deletes
 // without Tombstones" (SRDS 2017). Their clock for a whole node is used here for a slot.

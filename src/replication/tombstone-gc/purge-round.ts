@@ -1,7 +1,7 @@
 // A purge round raises the purge watermarks (purge-watermarks.ts) of many slots that have the same
 // primaries, with a constant number of messages and one sync. Any primary may lead it, and all of
-// them must be alive. An unfinished round does no harm: a watermark only says what its own node has,
-// whether the others have raised theirs or not.
+// them must be alive. An unfinished round does no harm: a watermark only says what its own node
+// has, whether the others have raised theirs or not.
 //
 //   1. open     every primary reports its last dot, its clock and its watermarks
 //   2. compare  equal digests show that the copies of a slot agree (snapshot-comparison.ts); a slot
@@ -10,15 +10,15 @@
 //               and erases the dead keys under it (round-member.ts)
 //
 // If dead keys have dots of outsiders (fallback coordinators or former primaries), these nodes and
-// all fallbacks are opened after 2. The watermark covers their dots too if none of them keeps hinted
-// copies of the slot: all primaries have then confirmed every write up to those dots.
+// all fallbacks are opened after 2. The watermark covers their dots too if none of them keeps
+// hinted copies of the slot: all primaries have then confirmed every write up to those dots.
 //
 // Invariant: a watermark is raised only in a slot whose copies were shown to agree by a comparison
 // that began after all primaries had answered in 1.
 //
 // Why this suffices: a write with a dot from before 1 was in the copy of its coordinator when 2
-// began, and an acknowledged write of an earlier incarnation was in the copy of some primary. So all
-// primaries have it after 2. If a copy no longer had the key, the watermark that this primary
+// began, and an acknowledged write of an earlier incarnation was in the copy of some primary. So
+// all primaries have it after 2. If a copy no longer had the key, the watermark that this primary
 // reported covers the write, because a slot is in one round at a time.
 
 import { assert } from '../../base/assert.ts';
@@ -230,9 +230,9 @@ export class PurgeRound {
   }
 
   /**
-   * The dots of outsiders that the watermarks may cover, by slot. A slot has none if any fallback or
-   * outsider is away or still keeps hinted copies of it. An outsider that has left for good writes
-   * no more, and the primaries have taken over what it had.
+   * The dots of outsiders that the watermarks may cover, by slot. A slot has none if any fallback
+   * or outsider is away or still keeps hinted copies of it. An outsider that has left for good
+   * writes no more, and the primaries have taken over what it had.
    */
   async #confirmOutsiders(
     opened: readonly PurgeOpened[],

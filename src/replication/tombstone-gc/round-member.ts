@@ -5,11 +5,12 @@
 //                     that.
 //   raise-watermarks  All primaries are in sync up to the watermarks. They are made durable, and
 //                     then deleted and expired keys under them are erased. No other node has to
-//                     know, because a tombstone under the watermark and an absent key mean the same.
+//                     know, because a tombstone under the watermark and an absent key mean the
+//                     same.
 //
 // Invariants: a watermark is accepted only with a token of this process, so that a directory that
-// was emptied or went back in time gets no watermark that it did not earn. Nothing is erased under a
-// watermark that is not durable.
+// was emptied or went back in time gets no watermark that it did not earn. Nothing is erased under
+// a watermark that is not durable.
 
 import { assert } from '../../base/assert.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';

@@ -1,7 +1,7 @@
-// Paces sweeps: the scans of slots whose dead keys are not all in the index (dead-slots.ts). A sweep
-// in which at least a quarter of the keys are dead costs in proportion to what died, and the next
-// sweep follows at once. The time that a sweep spends on further live keys is followed by a pause.
-// So sweeps speed up as dead keys accumulate, and keep up with any rate of deaths.
+// Paces sweeps: the scans of slots whose dead keys are not all in the index (dead-slots.ts). A
+// sweep in which at least a quarter of the keys are dead costs in proportion to what died, and the
+// next sweep follows at once. The time that a sweep spends on further live keys is followed by a
+// pause. So sweeps speed up as dead keys accumulate, and keep up with any rate of deaths.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { BaseContext } from '../context.ts';

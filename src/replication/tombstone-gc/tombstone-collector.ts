@@ -1,7 +1,7 @@
 // Leads purge rounds (purge-round.ts) for slots with deleted or expired keys. It collects the slots
-// that are due, and starts one round for all that have the same primaries. If a primary is away, the
-// slot waits for it, however long. The first primary of a slot leads; the others do so only if it
-// does not.
+// that are due, and starts one round for all that have the same primaries. If a primary is away,
+// the slot waits for it, however long. The first primary of a slot leads; the others do so only if
+// it does not.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
