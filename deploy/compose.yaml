@@ -23,7 +23,8 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  mem_limit: 2g
+  # 384 MB for --memory, 300 MB for the process, and room for connections and the page cache.
+  mem_limit: 1g
   ulimits: { nofile: 65536 }
   stop_grace_period: 30s
   secrets: [cluster, password]

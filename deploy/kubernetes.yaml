@@ -101,6 +101,7 @@ spec:
               value: kvorum-0=kvorum-0.kvorum-nodes:7001,kvorum-1=kvorum-1.kvorum-nodes:7001,kvorum-2=kvorum-2.kvorum-nodes:7001
             - { name: KVORUM_JOIN, value: "kvorum:8001" }
             - { name: KVORUM_ADVERTISE, value: $(KVORUM_NODE_ID).kvorum-nodes }
+            - { name: KVORUM_MEMORY, value: 1gb }
             - { name: KVORUM_PEER, value: "0.0.0.0:9001" }
             - { name: KVORUM_PASSWORD_FILE, value: /run/secrets/kvorum/password }
             - { name: KVORUM_CLUSTER_SECRET_FILE, value: /run/secrets/kvorum/cluster }
@@ -112,6 +113,7 @@ spec:
             - { name: redis, containerPort: 7001 }
             - { name: http, containerPort: 8001 }
             - { name: peer, containerPort: 9001 }
+          # KVORUM_MEMORY, 300 MB for the process, and room for connections and the page cache.
           resources:
             requests: { cpu: "1", memory: 2Gi }
             limits: { memory: 2Gi }

@@ -8,9 +8,9 @@
 //     +--------------- the first send after the back-off connects again ----------+
 //
 // A frame is written at once. Only while the socket is connecting or a write is in progress, frames
-// collect in a buffer and are then written together. So there are at most two buffers: one that the
-// kernel reads and one that is filled. If the connection breaks, both are dropped and onLost is
-// called once, never within send().
+// collect in a buffer and are then written together. So there are usually two buffers: one that the
+// kernel reads and one that is filled. For a slow peer, full buffers queue in the socket. If the
+// connection breaks, all are dropped and onLost is called once, never within send().
 //
 // TCP notices a broken connection with keep-alive only while no data is in flight. Otherwise it
 // retransmits for a quarter of an hour, at intervals that double up to two minutes. So a caller
@@ -33,6 +33,9 @@ import type { PeerSecurity } from './peer-security.ts';
  * broken.
  */
 export const QUEUED_BYTES_MAX = 96 * 1024 * 1024;
+
+/** A buffer of this size is queued, because growing it by doubling would take twice the memory. */
+const FULL_BUFFER_BYTES = 512 * 1024;
 
 /**
  * Connecting takes less than 1 ms on loopback and in a data center; a lost first SYN is repeated
@@ -122,11 +125,12 @@ export class OutgoingConnection {
     this.#release()?.destroy();
   }
 
-  /** Writes what is queued, unless a write or the dial is under way. */
+  /** Writes the buffer, unless the dial is under way, or a write and the buffer has room. */
   #flush(): void {
     const [socket, writer] = [this.#socket, this.#writer];
-    if (socket === undefined || this.#openedMs === undefined || socket.writableLength > 0) return;
+    if (socket === undefined || this.#openedMs === undefined) return;
     if (writer === undefined || writer.length === 0) return;
+    if (socket.writableLength > 0 && writer.length < FULL_BUFFER_BYTES) return;
     const bytes = writer.view();
     const sent = writeAtOnce(socket, bytes, bytes.length);
     if (sent < bytes.length) socket.write(bytes.subarray(sent), this.#onWritten);

@@ -1,4 +1,4 @@
-import { equal, ok, rejects, throws } from 'node:assert/strict';
+import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import { ChangeView, type Engine, KeySpan, StoredSpan } from './engine.ts';
@@ -137,6 +137,31 @@ test('one budget is enough: memtables and cache keep to their shares of it', asy
   ok(stats.blockCacheMisses > 0 && stats.blockCacheBytes <= memoryBytes / 3 + 1);
   ok(stats.tableMemoryBytes > 300, 'a filter takes more than a byte a key');
   equal(stats.compactionsRunning, 0);
+});
+
+test('filters and other indexes take their memory from the block cache', async () => {
+  const server = new TestServer();
+  const memoryBytes = 1024 * 1024;
+  const engine = await server.restart({ memoryBytes });
+  const keys = Array.from({ length: 300 }, (_, n) => put(`key ${n}`, String(n).padEnd(4_000)));
+  for (let from = 0; from < keys.length; from += 25) {
+    await server.settle(engine.write(keys.slice(from, from + 25)).durable);
+    await server.world.runFor(200);
+  }
+  const readAll = async () => {
+    for (const key of keys) {
+      deepEqual((await server.settle(Promise.resolve(engine.get(key))))?.value, key.value);
+    }
+    const parts = engine.stats().memoryByPart;
+    ok(Object.values(parts).reduce((sum, bytes) => sum + bytes) <= memoryBytes);
+    return parts as Record<'tables' | 'block-cache', number>;
+  };
+  const before = await readAll();
+  ok(before.tables > 300 && before['block-cache'] > memoryBytes / 5, JSON.stringify(before));
+  engine.memory.setUsage('expiries', memoryBytes / 8);
+  ok((await readAll())['block-cache'] <= before['block-cache'] - memoryBytes / 8);
+  engine.memory.setUsage('expiries', 0);
+  equal((await readAll())['block-cache'], before['block-cache']);
 });
 
 test('the memory for a write larger than a memtable goes with its flush', async () => {

@@ -477,6 +477,7 @@ export class LogStructuredEngine implements Engine {
   #reportMemory(): void {
     this.memory.setUsage('tables', tableMemoryOf(this.#tables.set));
     this.memory.setUsage('memtables', this.#memtables.reservedBytes);
+    this.memory.warnIfExceeded(this.#host.log);
   }
 
   readonly #reportError = (error: unknown): void => {

@@ -4,8 +4,10 @@
 //   ┌──────────── memtables ────────────┬ tables ┬ other indexes ┬──── block cache ────┐
 //   └───────────────────────────────────┴────────┴───────────────┴──◄ shrinks ─────────┘
 //
-// The budget refuses nothing: each part bounds itself.
+// The budget refuses nothing: each part bounds itself. Only the filters and indexes of tables
+// cannot, so the budget warns when they leave no cache.
 
+import type { Log } from '../host/host.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
 
 /** Four such indexes leave a twelfth of the budget for the filters of tables and for the cache. */
@@ -16,6 +18,7 @@ export class MemoryBudget {
   readonly #cache: BlockCache;
   readonly #usage = new Map<string, number>();
   #usedBytes = 0;
+  #hasWarned = false;
 
   constructor(totalBytes: number, cache: BlockCache) {
     this.totalBytes = totalBytes;
@@ -29,13 +32,19 @@ export class MemoryBudget {
 
   /** Records how much memory `part` has allocated. The name is a label of a metric. */
   setUsage(part: string, bytes: number): void {
-    this.#usedBytes += bytes - this.usageOf(part);
+    this.#usedBytes += bytes - (this.#usage.get(part) ?? 0);
     this.#usage.set(part, bytes);
     this.#cache.limitTo(this.totalBytes - this.#usedBytes);
   }
 
-  usageOf(part: string): number {
-    return this.#usage.get(part) ?? 0;
+  /** Logs a warning the first time that the parts take more than the budget. */
+  warnIfExceeded(log: Log): void {
+    if (this.#hasWarned || this.#usedBytes <= this.totalBytes) return;
+    this.#hasWarned = true;
+    log.warn('memory-too-small', {
+      why: `memtables, filters and indexes need ${this.#usedBytes} bytes, and no block is cached`,
+      fix: `Raise --memory, which is ${this.totalBytes} bytes, or add nodes.`,
+    });
   }
 
   /** Bytes by part, including the block cache. */

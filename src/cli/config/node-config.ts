@@ -478,7 +478,7 @@ const MIB = 1024 * 1024;
 const MEMORY_BYTES_MIN = 6 * MIB;
 /** What is usual on small machines, and on those with 8 GB and more; between them, a share. */
 const MEMORY_BYTES_USUAL = [384 * MIB, 1024 * MIB] as const;
-/** The process needs 150 MB more when idle, and twice as much under load. */
+/** The most that the process takes beside `--memory`: see docs/running.md. */
 const PROCESS_BYTES = 300 * MIB;
 /** A node takes this share of the memory for data, if it is scarce and if there is plenty. */
 const SHARE = 1 / 8;

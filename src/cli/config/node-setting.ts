@@ -38,7 +38,7 @@ const SETTING_TABLE = [
   [
     'memory',
     '<size>',
-    'for memtables and cached blocks (from 384mb to 1gb, by the size of the machine)',
+    'for data; the process takes up to 300mb more (384mb to 1gb, by the size of the machine)',
   ],
   ['maxmemory', '<size>', 'size limit of the keys of the databases, in the whole cluster (none)'],
   ['maxmemory-policy', '<policy>', 'which keys are evicted at that limit (noeviction)'],

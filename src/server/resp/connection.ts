@@ -56,6 +56,8 @@ export interface ConnectionParts
   readonly commandMemory: SharedBudget;
   /** Shared by all connections: memory for large replies that are not sent yet. */
   readonly replyMemory: SharedBudget;
+  /** Shared by all connections: memory that pipelines of large values are expected to take. */
+  readonly pipelineMemory: SharedBudget;
   /** Calls flush() of the connection at the end of this turn of the event loop. */
   flushLater(connection: Connection): void;
   onClosed(connection: Connection): void;
@@ -79,6 +81,8 @@ const LARGE_COMMAND_BYTES = 64 * 1024;
 const SLOWEST_BYTES_PER_MS = 64;
 /** Fewer unsent bytes are not counted for the shared budget. */
 const COUNTED_OUTPUT_BYTES = 64 * 1024;
+/** A pipeline that is expected to take less is not counted, and never waits for other pipelines. */
+const LARGE_PIPELINE_BYTES = 128 * 1024;
 /** How often a connection checks whether others have freed memory. */
 const BUDGET_POLL_MS = 20;
 /** The rest of a pipeline comes sooner after its beginning. */
@@ -134,6 +138,8 @@ export class Connection implements Waiter {
   #reservedBytes = 0;
   /** Unsent bytes, as counted by the shared budget. */
   #unsentBytes = 0;
+  /** What this connection has added to `pipelineMemory`. */
+  #pipelineBytes = 0;
   /** Resumes the reply that waits until the client has read more. */
   #onDrained: (() => void) | undefined;
 
@@ -287,6 +293,7 @@ export class Connection implements Waiter {
       this.#parts.admissionQueue.leave(this);
       this.#reserve(0);
       this.#countUnsent(0);
+      this.#countPipeline(0);
       this.#pipeline.close();
       this.#onDrained?.();
       this.#parts.onClosed(this);
@@ -312,6 +319,7 @@ export class Connection implements Waiter {
     if (this.#isOver) return;
     if (this.#isPaused && this.#mayResume()) this.#isPaused = false;
     if (!this.#isPaused) this.#execute();
+    this.#countPipeline(this.#expectedBytes);
     // Whatever arrives begins the time limit of the socket for a slow reader anew.
     this.#setReading(!this.#isBacklogged && (!this.#isPaused || !this.#inbox.isFull));
     if (this.#plain.count > 0) return;
@@ -477,9 +485,27 @@ export class Connection implements Waiter {
     const { inFlight, unfinished, window } = this.#pipeline;
     const plain = this.#plain;
     if (plain.count >= inFlightMax || plain.bytes >= this.#backlogBytesMax) return true;
-    if (unfinished + plain.count > 0 && this.#parts.replyMemory.isSpent) return true;
+    if (unfinished + plain.count > 0 && this.#isShortOfMemory()) return true;
     if (unfinished >= Math.min(window, inFlightMax)) return true;
     return inFlight >= ANSWERS_PER_COMMAND * inFlightMax;
+  }
+
+  /** Whether the connection must finish its commands before it starts another command. */
+  #isShortOfMemory(): boolean {
+    const { pipelineMemory, replyMemory } = this.#parts;
+    this.#countPipeline(this.#expectedBytes);
+    return replyMemory.isSpent || (this.#pipelineBytes > 0 && pipelineMemory.isSpent);
+  }
+
+  get #expectedBytes(): number {
+    return this.#pipeline.expectedBytes + this.#plain.bytes;
+  }
+
+  #countPipeline(expectedBytes: number): void {
+    const bytes = expectedBytes < LARGE_PIPELINE_BYTES ? 0 : expectedBytes;
+    if (bytes === this.#pipelineBytes) return;
+    this.#parts.pipelineMemory.add(bytes - this.#pipelineBytes);
+    this.#pipelineBytes = bytes;
   }
 
   /** Sends a last reply and closes. */

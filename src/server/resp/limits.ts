@@ -31,6 +31,11 @@ export interface RespLimits {
   readonly outputBytesMax: number;
   /** Unsent bytes of all connections; beyond it each connection produces one reply at a time. */
   readonly repliesBytesMax: number;
+  /**
+   * Bytes of large commands and replies in flight on all connections; beyond it each connection
+   * with large values runs one command at a time.
+   */
+  readonly pipelinedBytesMax: number;
   /** Milliseconds that a command may stay unfinished. */
   readonly halfCommandMs: number;
   /** Milliseconds for the login of a client that needs one. */
@@ -67,6 +72,8 @@ export const DEFAULT_RESP_LIMITS: RespLimits = {
   silentWaitMsMax: 3_000,
   outputBytesMax: 32 * MIB,
   repliesBytesMax: 256 * MIB,
+  // What a link of 10 Gbit/s carries in 13 ms, so it keeps network and disk busy.
+  pipelinedBytesMax: 16 * MIB,
   // The largest value arrives in this time at 560 KB/s. A slower link gets more time: see
   // connection.ts.
   halfCommandMs: 30_000,

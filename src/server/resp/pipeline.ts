@@ -181,6 +181,9 @@ export class Pipeline {
   /** Whether the commands that arrive now follow a MULTI. */
   #isQueueing = false;
   #window = FIRST_WINDOW;
+  /** Size of the latest command if it was large, and of the latest reply that was waited for. */
+  #commandBytes = 0;
+  #replyBytes = 0;
   /** The largest value that a command has read since the window was last adjusted. */
   readonly #usage = { valueBytes: 0 };
   /** A command begins that is not among `#pending` yet; and what waits for the reply to it. */
@@ -208,6 +211,11 @@ export class Pipeline {
    */
   get unfinished(): number {
     return this.#unfinished;
+  }
+
+  /** The memory of the unanswered commands, if they resemble the latest command and reply. */
+  get expectedBytes(): number {
+    return this.inFlight * (this.#commandBytes + this.#replyBytes);
   }
 
   /** How many commands may be unfinished so that their replies stay below outputBytesMax. */
@@ -253,6 +261,7 @@ export class Pipeline {
     const { session, server } = this.#parts;
     server.counters.commands++;
     session.commandCount++;
+    this.#commandBytes = reservedBytes;
     const found = this.#find(args);
     const command = found.kind === 'command' ? found.command : undefined;
     if (command !== undefined) session.lastCommand = command.name;
@@ -510,6 +519,7 @@ export class Pipeline {
     // STRLEN has a short reply, but it needs the whole value in memory.
     const bytes = Math.max(bytesOf(reply), this.#usage.valueBytes);
     this.#usage.valueBytes = 0;
+    this.#replyBytes = bytes;
     const fitting = Math.ceil(outputBytesMax / (bytes + 1));
     this.#window = Math.min(fitting, 2 * this.#window, inFlightMax);
     this.#finish(scheduled, reply);

@@ -32,6 +32,7 @@ class Conversation {
   /** What the connection sent, one string for each write. */
   writes: string[] = [];
   isReady = true;
+  readonly pipelineMemory = new SharedBudget(BUDGET_BYTES);
   #flushes: Connection[] = [];
 
   constructor(limits: Partial<RespLimits> = {}) {
@@ -63,6 +64,7 @@ class Conversation {
       admissionQueue: new AdmissionQueue(this.store, clock),
       commandMemory: new SharedBudget(BUDGET_BYTES),
       replyMemory: new SharedBudget(BUDGET_BYTES),
+      pipelineMemory: this.pipelineMemory,
       isReady: () => this.isReady,
       flushLater: (connection) => this.#flushes.push(connection),
       onClosed: () => {},
@@ -303,5 +305,23 @@ describe('the replies to plain commands', () => {
     const client = new Conversation().receive(three);
     client.receive(command('WAIT', '2', '100'));
     equal((await client.finish()).sent, '+OK\r\n$1\r\n1\r\n$-1\r\n:2\r\n');
+  });
+});
+
+describe('the memory of pipelines', () => {
+  it('makes large values wait while other connections have spent it, but not small ones', async () => {
+    const talk = new Conversation();
+    const large = 'v'.repeat(200_000);
+    talk.receive(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${large.length}\r\n${large}\r\n`);
+    while (talk.sent === '') await talk.endTurn();
+    const getEight = (key: string) => talk.receive(`*2\r\n$3\r\nGET\r\n$1\r\n${key}\r\n`.repeat(8));
+    talk.pipelineMemory.add(BUDGET_BYTES);
+    getEight('s');
+    equal(talk.plain.unanswered.length, 8);
+    getEight('k');
+    equal(talk.plain.unanswered.length, 8 + 1);
+    await talk.finish();
+    equal(talk.sent, `+OK\r\n${'$-1\r\n'.repeat(8)}${`$200000\r\n${large}\r\n`.repeat(8)}`);
+    equal(talk.pipelineMemory.bytes, BUDGET_BYTES, 'the connection has released its part');
   });
 });

@@ -14,9 +14,11 @@ import { startTestServer } from './test-resp-server.ts';
 import { TestGate } from './test-store.ts';
 
 const NO_STORE = {
-  ownersTag: () => '',
-  heirs: () => [],
-  status: () => ({ members: [], owners: [], self: '' }),
+  cluster: {
+    ownersTag: () => '',
+    ownersWithoutSelf: () => [],
+    status: () => ({ members: [], owners: [], self: '' }),
+  },
   wallMs: () => 0,
   gate: new TestGate(),
   servers: new ServerLink(),

@@ -179,6 +179,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       admissionQueue: new AdmissionQueue(options.store, options.clock),
       commandMemory: new SharedBudget(Math.min(this.limits.receivedBytesMax, heapBytesMax() / 2)),
       replyMemory: new SharedBudget(this.limits.repliesBytesMax),
+      pipelineMemory: new SharedBudget(this.limits.pipelinedBytesMax),
       names: new CommandNameCache(),
       receipts: new ReceiptEncoder(options.store),
       foundByName: new WeakMap(),

@@ -1,0 +1,16 @@
+import { ok } from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+
+const PROGRAM = fileURLToPath(new URL('./test-garbage.ts', import.meta.url));
+
+async function measureGrowthMib(mode: string): Promise<number> {
+  return Number((await promisify(execFile)(process.execPath, [PROGRAM, mode])).stdout);
+}
+
+test('dead buffers take less memory with the governor than V8 alone allows', async () => {
+  const [governed, alone] = [await measureGrowthMib('governed'), await measureGrowthMib('alone')];
+  ok(governed < 0.75 * alone, `${governed} MiB with the governor, ${alone} MiB without it`);
+});
