@@ -39,6 +39,8 @@ export interface Known {
 export class PlainPipeline implements ExpectedAnswers {
   /** In the order of the requests; only requests that were taken have an answer. */
   readonly answers: PlainAnswer[] = [];
+  readonly mayForward = true;
+  readonly isForwarded = false;
   readonly valueBytesMax = Number.POSITIVE_INFINITY;
   readonly #final: boolean[] = [];
   readonly #node: Node;

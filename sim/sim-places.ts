@@ -8,7 +8,7 @@ import { readHeader, readMessage } from '../src/node/wire.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../src/replication/protocol/keyspace.ts';
 import type { ConsistencyLevel } from '../src/replication/protocol/quorum-requirement.ts';
 import type { HintLimits } from '../src/replication/replica/hint-book.ts';
-import { LATEST, SimCluster } from './cluster.ts';
+import { type ClusterOptions, LATEST, SimCluster } from './cluster.ts';
 import { SimWorld } from './sim-host.ts';
 
 export interface PlacesOptions {
@@ -21,6 +21,7 @@ export interface PlacesOptions {
   readonly keyspace?: Partial<Keyspace>;
   readonly antiEntropyMs?: number;
   readonly hintLimits?: HintLimits;
+  readonly storage?: ClusterOptions['storage'];
 }
 
 /** Longer than any run, so that no background comparison crosses a link. */
@@ -48,6 +49,7 @@ export class SimPlaces {
     this.world = new SimWorld(seed);
     this.cluster = new SimCluster(this.world, size, {
       ...about,
+      ...(options.storage && { storage: options.storage }),
       ...(hintLimits && { hintLimits }),
     });
     for (const [index, name] of this.cluster.names.entries()) {

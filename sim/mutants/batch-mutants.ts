@@ -32,8 +32,8 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica that has lost a batch counts as a copy',
     file: 'src/replication/batch/put-batch.ts',
-    text: '      this.#lost.push(member);\n      this.#quorum.addFailure(member);',
-    becomes: '      this.#quorum.addAck(member);',
+    text: '} else this.#replace(member, answer);',
+    becomes: '} else this.#quorum.addAck(member);',
     load: MANY_PIPELINES,
   },
   {

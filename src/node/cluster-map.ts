@@ -285,6 +285,10 @@ export class ClusterMap implements ClusterView {
     return this.gossip.heartbeat(member).load.isDiskFull;
   }
 
+  isRebuilding(member: MemberIndex): boolean {
+    return this.gossip.heartbeat(member).load.isRebuilding;
+  }
+
   nodeId(member: MemberIndex): NodeId {
     return (this.members[member] as ClusterMember).id;
   }

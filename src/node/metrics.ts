@@ -5,6 +5,7 @@ import type { MergeCounters } from '../merge/merger.ts';
 import type { Admission } from '../replication/admission.ts';
 import type { SyncState } from '../replication/anti-entropy/anti-entropy.ts';
 import type { ComparisonCounters } from '../replication/anti-entropy/comparison.ts';
+import type { FastPathCounters } from '../replication/batch/fast-path-counters.ts';
 import type { HedgeCounters } from '../replication/read/hedger.ts';
 import type { ReadCounters } from '../replication/read/quorum-reader.ts';
 import type { ObjectCounters } from '../replication/replica/copy-writer.ts';
@@ -22,6 +23,7 @@ export interface NodeMetrics {
   readonly getLatency: Histogram;
   readonly writeLatency: Histogram;
   readonly reads: ReadCounters;
+  readonly fastPath: FastPathCounters;
   readonly hedges: HedgeCounters;
   readonly admission: Pick<Admission, 'inFlight' | 'limit' | 'refused'>;
   readonly objects: ObjectCounters;

@@ -255,6 +255,7 @@ export class RemotePeers implements Peers, Receiver {
     const bytesMax = Math.min(...alive.map((member) => this.#messageBytesMax(member)));
     const isSendable = this.#message.length <= bytesMax && this.#endpoint !== undefined;
     if (isSendable) this.#say(delegate);
+    if (isSendable && BATCHES.has(request.kind)) this.counters.batchesSent += 1;
     const unasked = isSendable ? members.filter((member) => !alive.includes(member)) : members;
     for (const member of unasked) {
       queueMicrotask(() => this.#settle(id, member, { kind: 'lost', wasSent: false }));
@@ -615,6 +616,7 @@ const TO_ALL: ReadonlySet<Request['kind']> = new Set([
 
 const COORDINATED: ReadonlySet<Request['kind']> = new Set([
   ...(['coordinate-get', 'coordinate-write', 'coordinate-together', 'lead-many'] as const),
+  'coordinate-many',
 ]);
 
 /** Reads of many keys, whose slots this node may have given up. */
@@ -625,11 +627,12 @@ const OF_MANY_KEYS: ReadonlySet<Request['kind']> = new Set([
 /** Requests that change what is in a keyspace without the leader of the slot. */
 const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
   ...(['store-copy', 'store-many', 'store-hint', 'store-together'] as const),
-  ...(['open-purge', 'begin-flush'] as const),
+  ...(['store-hints', 'open-purge', 'begin-flush'] as const),
 ]);
 
 const BATCHES: ReadonlySet<Request['kind']> = new Set([
   ...(['store-many', 'compare-many', 'keep-many', 'confirm-many', 'lead-many'] as const),
+  ...(['coordinate-many', 'store-hints'] as const),
 ]);
 
 const LOST_UNSENT: Answer = { kind: 'lost', wasSent: false };

@@ -58,11 +58,12 @@ export class RequestMeter<Kind extends string> {
   }
 
   /** Ends `count` requests of a batch, which carried `bytes` together. */
-  end(kind: Kind | 'error', count: number, bytes: number, startMs: number): void {
+  end(kind: Kind | 'error' | 'forwarded', count: number, bytes: number, startMs: number): void {
     if (count === 0) return;
     const nowMs = this.#clock.monotonicMs();
     const tookMs = nowMs - startMs;
     this.#admission.leaveBatch(count, bytes, tookMs, nowMs);
+    if (kind === 'forwarded') return;
     this.counts[kind] += count;
     this.latency.add(tookMs, count);
   }

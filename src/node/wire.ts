@@ -36,7 +36,7 @@ import {
   writeReply,
   writeRequest,
 } from '../replication/protocol/message-codec.ts';
-import type { Reply, Request, StoreRequest } from '../replication/protocol/messages.ts';
+import type { PassedRequest, Reply, Request } from '../replication/protocol/messages.ts';
 import {
   FORMAT_13,
   FORMAT_13_EXTRA_BYTES,
@@ -93,7 +93,7 @@ export interface Relay {
   readonly kind: 'relay';
   readonly questionId: number;
   readonly targets: readonly number[];
-  readonly request: StoreRequest;
+  readonly request: PassedRequest;
 }
 
 /** A request to carry out and to answer to the node with the number `asker`. */
@@ -101,7 +101,7 @@ export interface Relayed {
   readonly kind: 'relayed';
   readonly questionId: number;
   readonly asker: number;
-  readonly request: StoreRequest;
+  readonly request: PassedRequest;
 }
 
 export function clusterTagOf(id: ClusterId): number {
@@ -201,8 +201,8 @@ export function readMessage(r: ByteReader): Message {
   throw badBytes(`there is no direction ${direction}`);
 }
 
-function readCopy(r: ByteReader): StoreRequest {
+function readCopy(r: ByteReader): PassedRequest {
   const request = readRequest(r);
-  if (request.kind === 'store-copy') return request;
+  if (request.kind === 'store-copy' || request.kind === 'store-many') return request;
   throw badBytes(`a ${request.kind} is not passed on`);
 }

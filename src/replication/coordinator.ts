@@ -43,7 +43,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from './protocol/request.ts';
-import { noHedges } from './read/hedger.ts';
+import { type Hedger, noHedges } from './read/hedger.ts';
 import { QuorumReader, type ReadResult } from './read/quorum-reader.ts';
 import { needsRead } from './replica/change.ts';
 import { RequestPlacement } from './request-placement.ts';
@@ -88,7 +88,11 @@ export class Coordinator {
     return this.#linear.reigns;
   }
 
-  /** Those of other nodes, for requests of linearizable keyspaces. */
+  get forwardHedger(): Hedger {
+    return this.#forwarder.hedger;
+  }
+
+  /** Those of other nodes, for batches and for requests of linearizable keyspaces. */
   get leaderClocks(): LeaderClocks {
     return this.#linear.clocks;
   }

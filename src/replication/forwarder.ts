@@ -32,7 +32,7 @@ export interface ForwardedTerms {
 }
 
 /** Added to the time limit of the coordinator, in milliseconds, for the way of its answer. */
-const GRACE_MS = 200;
+export const GRACE_MS = 200;
 
 const NO_RESPONSE = {
   code: 'NO_ANSWER',
@@ -42,17 +42,18 @@ const NO_RESPONSE = {
 export class Forwarder {
   readonly #context: ReplicationContext;
   readonly #clocks: LeaderClocks;
-  readonly #hedger: Hedger;
+  /** Measures the answer times of forwarded reads. */
+  readonly hedger: Hedger;
 
   constructor(context: ReplicationContext, hedges: HedgeCounters) {
     this.#context = context;
     this.#clocks = new LeaderClocks(context);
-    this.#hedger = new Hedger(context, hedges);
+    this.hedger = new Hedger(context, hedges);
   }
 
   /** Call this when members have been added. */
   extend(): void {
-    this.#hedger.extend();
+    this.hedger.extend();
   }
 
   /** Rejects if the request itself is wrong. */
@@ -63,7 +64,7 @@ export class Forwarder {
   ): Promise<GetOutcome> {
     const budgetMs = this.#context.requestMs + GRACE_MS;
     const task = { request, primaries, need, budgetMs };
-    return new ForwardedGet(this.#context, this.#hedger, task).run();
+    return new ForwardedGet(this.#context, this.hedger, task).run();
   }
 
   /**

@@ -11,7 +11,9 @@ import { carriedBytesOf, transactionBytes } from './admission.ts';
 import type { Comparison } from './anti-entropy/comparison.ts';
 import { copiesFor } from './anti-entropy/slot-copier.ts';
 import { BatchResponder } from './batch/batch-responder.ts';
-import { leadMany } from './batch/forward-batch.ts';
+import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
+import { leadMany } from './batch/lead-batch.ts';
+import { storeHints } from './batch/store-hints.ts';
 import type { ReplicationContext } from './context.ts';
 import type { Coordinator } from './coordinator.ts';
 import { TermVoter } from './linearizable/term-voter.ts';
@@ -42,6 +44,8 @@ export interface Services {
   readonly coordinator: Coordinator;
   /** Takes plain requests of which this node is the leader. */
   readonly led: PlainRequests;
+  /** Takes plain requests that other nodes forward. */
+  readonly forwarded: LocalRequests;
   readonly comparison: Comparison;
   readonly rounds: RoundMember;
   readonly flushes: FlushMember;
@@ -106,6 +110,10 @@ export class Responder {
         return this.#batches.compareMany(request);
       case 'store-hint':
         return this.#storeFor(request);
+      case 'store-hints':
+        return storeHints(this.#context, request);
+      case 'coordinate-many':
+        return coordinateMany(this.#services.forwarded, admission, request);
       case 'compare-digests':
         return admission.run('comparison', 0, () => comparison.digestsFor(request));
       case 'compare-buckets':

@@ -176,6 +176,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     isUnknown: () => false,
     isSlow: () => false,
     isDiskFull: () => false,
+    isRebuilding: () => false,
     wallMs: () => clock.wallMs(),
     erasableMs: () => clock.wallMs(),
     leader: () => 0,

@@ -5,6 +5,7 @@ import type { Coordinator } from '../coordinator.ts';
 import type { GetOutcome, WriteOutcome } from '../protocol/request.ts';
 import type { PlainCopies } from '../replica/plain-copies.ts';
 import type { BatchScheduler } from './batch-scheduler.ts';
+import type { FastPathCounters } from './fast-path-counters.ts';
 import type { OpenPuts } from './open-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 import type { ReplicaSets } from './replica-sets.ts';
@@ -18,6 +19,7 @@ export interface BatchDependencies {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly meters: Meters;
+  readonly counters: FastPathCounters;
   readonly copies: PlainCopies;
   readonly openPuts: OpenPuts;
   readonly sets: ReplicaSets;

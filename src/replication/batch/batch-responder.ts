@@ -35,7 +35,8 @@ export class BatchResponder {
     let single: Promise<OtherCopy | undefined>[] | undefined;
     while (reader.next()) {
       const { key, value, index } = reader;
-      if (isStray(view, configured, key.slot)) throw notHeld();
+      // The sender may know a later topology, by which this node is about to hold the slot.
+      if (!view.isChanging && isStray(view, configured, key.slot)) throw notHeld();
       const sequence = rebuild.isRebuilding(key) ? 0 : this.#copies.merge(key, value);
       if (sequence > 0) {
         last = sequence;

@@ -1,11 +1,24 @@
 // Decides when batches are sent: at the end of the event-loop tick, unless earlier batches of the
 // same replica set are still in flight. Then a batch waits and grows.
 
-import type { Clock } from '../../host/host.ts';
+import type { Clock, Timer } from '../../host/host.ts';
 import type { GetBatch } from './get-batch.ts';
 import type { KeepBatch } from './keep-batch.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
-import type { ReplicaSet } from './replica-sets.ts';
+
+/** The filling batches of one replica set. */
+export interface BatchQueue {
+  gets: GetBatch | undefined;
+  /** Of a linearizable keyspace all are of the second kind, of others none. */
+  puts: PutBatch | KeepBatch | undefined;
+  /** Number of requests in batches that were sent and are not over. */
+  getsInFlight: number;
+  putsInFlight: number;
+  /** Whether the log of this node is writing the last batch of puts that was sent. */
+  isLogging: boolean;
+  /** Sends a batch that was held back for too long. */
+  timer: Timer | undefined;
+}
 
 /**
  * If so many requests are in flight, the next batch waits for their end, and grows. This is group
@@ -31,7 +44,7 @@ export class BatchScheduler {
   readonly #clock: Clock;
   readonly #onTickEnd: () => void;
   /** Sets with batches to be sent at the end of this turn. */
-  #filling: ReplicaSet[] = [];
+  #filling: BatchQueue[] = [];
   /** Batches that take no more requests, in the order in which they are sent. */
   #full: (GetBatch | PutBatch | KeepBatch)[] = [];
   #isTickEndAwaited = false;
@@ -43,13 +56,13 @@ export class BatchScheduler {
   }
 
   /** Records that a batch of `count` reads is over, which makes room for the next batch. */
-  endGets(set: ReplicaSet, count: number): void {
+  endGets(set: BatchQueue, count: number): void {
     set.getsInFlight -= count;
     if (set.gets !== undefined) this.sendLater(set);
   }
 
   /** Sends the next puts of the set when those of a batch with `count` requests make room. */
-  listenerOf(set: ReplicaSet, count: () => number): PutListener {
+  listenerOf(set: BatchQueue, count: () => number): PutListener {
     const sendNext = () => {
       if (set.puts !== undefined) this.sendLater(set);
     };
@@ -66,7 +79,7 @@ export class BatchScheduler {
   }
 
   /** Sends the batches of the set at the end of the tick. */
-  sendLater(set: ReplicaSet): void {
+  sendLater(set: BatchQueue): void {
     this.awaitTickEnd();
     if (!this.#filling.includes(set)) this.#filling.push(set);
   }
@@ -75,7 +88,7 @@ export class BatchScheduler {
    * Sends the reads of the set if they are many, unless they have seen a put that is not sent.
    * Returns whether it did.
    */
-  maybeSendEarly(set: ReplicaSet): boolean {
+  maybeSendEarly(set: BatchQueue): boolean {
     const { gets, puts } = set;
     if (gets === undefined || gets.count < EARLY_GETS || this.#full.length > 0) return false;
     if (puts !== undefined && gets.lastSequence >= puts.firstSequence) return false;
@@ -87,7 +100,7 @@ export class BatchScheduler {
   }
 
   /** Has the batches of the set sent at the end of the tick, however many are in flight. */
-  close(set: ReplicaSet): void {
+  close(set: BatchQueue): void {
     const { gets, puts } = set;
     if (puts !== undefined) this.#full.push(puts);
     if (gets !== undefined) this.#full.push(gets);
@@ -120,7 +133,7 @@ export class BatchScheduler {
    * Puts go first, and a get that has seen a put which is held back takes it along: a replica that
    * has the puts has the versions that the gets ask for.
    */
-  send(set: ReplicaSet, isForced: boolean): void {
+  send(set: BatchQueue, isForced: boolean): void {
     const { gets, puts } = set;
     const maySendGets = isForced || set.getsInFlight < IN_FLIGHT_MAX;
     const isSeen = maySendGets && gets !== undefined && puts !== undefined;

@@ -32,6 +32,8 @@ const keySpan = new ByteSpan();
 const valueSpan = new PlainValue();
 
 export class BatchedRequests implements ExpectedAnswers {
+  readonly mayForward = true;
+  readonly isForwarded = false;
   /** How many bytes all values that are read may have from here on. */
   valueBytesMax: number;
   readonly #plain: PlainRequests;

@@ -13,6 +13,7 @@ import type { Request } from '../protocol/messages.ts';
 import type { ExpectedAnswers, GetOutcome, Receipt } from '../protocol/request.ts';
 import { DISK_SLOW_MS, type PendingRead } from '../read/hedger.ts';
 import type { PendingWrite } from '../write/replicated-write.ts';
+import type { FastPathCounters } from './fast-path-counters.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 
@@ -20,6 +21,7 @@ export interface GetBatchParts {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly meter: BatchMeter<GetOutcome['kind']>;
+  readonly counters: FastPathCounters;
   readonly openPuts: OpenPuts;
 }
 
@@ -115,7 +117,7 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   /** Adds the last item. `sequence` is that of the copy, 0 if there is none. */
   add(sequence: number, answers: ExpectedAnswers, number: number, isMissing: boolean): void {
     if (sequence > this.#sequence) this.#sequence = sequence;
-    if (isMissing) this.#missing += 1;
+    if (isMissing && !answers.isForwarded) this.#missing += 1;
     this.#answers.push(answers);
     this.#numbers.push(number);
   }
@@ -215,15 +217,20 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     this.#strayEnded();
     const strays = this.#strays;
     const count = this.#numbers.length;
+    let forwarded = 0;
     for (let index = 0; index < count; index++) {
       if (strays?.has(index)) continue;
-      (this.#answers[index] as ExpectedAnswers).confirm(this.#numbers[index] as number);
+      const answers = this.#answers[index] as ExpectedAnswers;
+      if (answers.isForwarded) forwarded += 1;
+      answers.confirm(this.#numbers[index] as number);
     }
+    const own = count - (strays?.size ?? 0) - forwarded;
     // Few differ as a rule: how many of them were missing is not worth an exact account.
-    const missing = Math.min(this.#missing, count - (strays?.size ?? 0));
+    const missing = Math.min(this.#missing, own);
     this.items.release();
     this.#parts.meter.end('missing', missing, 0, this.#startMs);
-    this.#parts.meter.end('found', count - (strays?.size ?? 0) - missing, 0, this.#startMs);
+    this.#parts.meter.end('found', own - missing, 0, this.#startMs);
+    this.#parts.meter.end('forwarded', forwarded, 0, this.#startMs);
   }
 
   /** Reads again what was read under a reign that has ended since. */
@@ -259,16 +266,17 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   }
 
   async #readAgain(index: number, key: Buffer, name: string): Promise<void> {
-    const { coordinator, meter, openPuts } = this.#parts;
+    const { coordinator, counters, meter, openPuts } = this.#parts;
     const answers = this.#answers[index] as ExpectedAnswers;
     const number = this.#numbers[index] as number;
+    counters.unbatched.replies += 1;
     try {
       await openPuts.whenFinal(this.#sequence, name);
       const outcome = await coordinator.get({ keyspace: this.#terms.keyspace.number, key });
-      meter.end(outcome.kind, 1, 0, this.#startMs);
+      meter.end(answers.isForwarded ? 'forwarded' : outcome.kind, 1, 0, this.#startMs);
       answers.correct(number, outcome);
     } catch (error) {
-      meter.end('error', 1, 0, this.#startMs);
+      meter.end(answers.isForwarded ? 'forwarded' : 'error', 1, 0, this.#startMs);
       answers.correct(number, { kind: 'failed', error });
     }
   }

@@ -1,5 +1,5 @@
 // Plain requests in linearizable keyspaces. The leader of the slot serves them in batches
-// (get-batch.ts, keep-batch.ts); other nodes forward them to the leader (forward-batch.ts).
+// (get-batch.ts, keep-batch.ts); other nodes forward them to the leader (lead-batch.ts).
 
 import type { NodeId } from '../../base/ids.ts';
 import type { KeySpan } from '../../storage/engine.ts';
@@ -10,8 +10,8 @@ import type { Keyspace } from '../protocol/keyspace.ts';
 import { majority } from '../protocol/quorum-requirement.ts';
 import type { ExpectedAnswers, PlainValue, Receipt } from '../protocol/request.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import { ForwardBatch, type ForwardParts } from './forward-batch.ts';
 import { KeepBatch } from './keep-batch.ts';
+import { LeadBatch, type LeadParts } from './lead-batch.ts';
 import { nameOf } from './open-puts.ts';
 import type { PlainReads } from './plain-reads.ts';
 import type { ReplicaSet, Rules } from './replica-sets.ts';
@@ -24,9 +24,9 @@ const TERM_BYTES = 4;
 export class LinearizableRequests {
   readonly #dependencies: BatchDependencies;
   readonly #reads: PlainReads;
-  readonly #forwardParts: ForwardParts;
+  readonly #forwardParts: LeadParts;
   /** Requests for the leaders of other slots, by keyspace and leader. */
-  readonly #forwards = new Map<number, ForwardBatch>();
+  readonly #forwards = new Map<number, LeadBatch>();
   /** This node, alone in a list. */
   #self: readonly NodeId[] | undefined;
 
@@ -69,7 +69,7 @@ export class LinearizableRequests {
    * The batch for the leader of the slot. Undefined if that is this node, if it could not take the
    * request into a batch of its own, or if its clock is not known yet.
    */
-  #forwardTo({ keyspace }: Rules, { slot }: KeySpan): ForwardBatch | undefined {
+  #forwardTo({ keyspace }: Rules, { slot }: KeySpan): LeadBatch | undefined {
     const { context, coordinator, scheduler } = this.#dependencies;
     const { clock, view } = context;
     const leaders = leadersOf(view, keyspace, slot);
@@ -84,7 +84,7 @@ export class LinearizableRequests {
     if (sentMs === undefined) return undefined;
     filling?.send();
     const terms = { keyspace: keyspace.number, leader, sentMs };
-    const forward = new ForwardBatch(this.#forwardParts, terms);
+    const forward = new LeadBatch(this.#forwardParts, terms);
     this.#forwards.set(name, forward);
     scheduler.awaitTickEnd();
     return forward;

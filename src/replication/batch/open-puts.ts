@@ -5,11 +5,20 @@
 // that is known, the batches take no request for the key. A put also shares the outcome of a later
 // one that has overtaken it.
 
+import { SLOT_COUNT } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { WriteOutcome } from '../protocol/request.ts';
-import type { PutBatch } from './put-batch.ts';
+
+/** What this file needs of a PutBatch. */
+export interface OpenBatch {
+  readonly firstDot: Dot;
+  readonly firstSequence: number;
+  mayShareKeysWith(other: this): boolean;
+  resumeLast(names: ReadonlySet<string>): Iterable<string>;
+  whenOver(): Promise<void>;
+}
 
 /** A put that has its outcome while earlier ones are open. */
 interface Overtaking {
@@ -19,22 +28,25 @@ interface Overtaking {
 
 export class OpenPuts {
   /** In the order in which they were begun. */
-  readonly #batches = new Set<PutBatch>();
+  readonly #batches = new Set<OpenBatch>();
   /** The outcomes of the puts that have left their batches, by key. */
   readonly #resumed = new Map<string, Promise<WriteOutcome>>();
   /** The last one of each key, in the order in which they ended. */
   readonly #overtaking = new Map<string, Overtaking>();
 
+  /** By slot, the sequence of its latest put in any keyspace. */
+  readonly #lastSequences = new Float64Array(SLOT_COUNT);
+
   /** Dot of the first of all open puts. */
   #firstDot: Dot | undefined;
 
   /** To be called with the first put of the batch. */
-  add(batch: PutBatch): void {
+  add(batch: OpenBatch): void {
     this.#batches.add(batch);
     this.#firstDot ??= batch.firstDot;
   }
 
-  delete(batch: PutBatch): void {
+  delete(batch: OpenBatch): void {
     this.#batches.delete(batch);
     this.#firstDot = undefined;
     for (const { firstDot } of this.#batches) this.#firstDot ??= firstDot;
@@ -45,10 +57,10 @@ export class OpenPuts {
   }
 
   /** Whether an earlier batch is open that may have puts of the same keys. */
-  hasOpenBefore(batch: PutBatch): boolean {
+  hasOpenBefore(batch: OpenBatch): boolean {
     for (const earlier of this.#batches) {
       if (earlier === batch) break;
-      if (earlier.hasPrimariesOf(batch)) return true;
+      if (earlier.mayShareKeysWith(batch)) return true;
     }
     return false;
   }
@@ -81,6 +93,18 @@ export class OpenPuts {
       if (actors[i] === first.actor) return (counters[i] as number) >= first.counter;
     }
     return false;
+  }
+
+  noteWritten({ slot }: KeySpan, sequence: number): void {
+    this.#lastSequences[slot] = sequence;
+  }
+
+  /** False if the key certainly has no open put. */
+  mayBeOpen(key: KeySpan): boolean {
+    const last = this.#lastSequences[key.slot] as number;
+    if (last === 0) return false;
+    const [first] = this.#batches;
+    return (first !== undefined && first.firstSequence <= last) || this.isResumed(key);
   }
 
   isResumed(key: KeySpan): boolean {

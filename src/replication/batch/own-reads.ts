@@ -8,8 +8,8 @@ import type { BatchMeter } from './put-batch.ts';
 export class OwnReads {
   readonly #clock: Clock;
   readonly #meter: BatchMeter<GetOutcome['kind']>;
-  #found = 0;
-  #missing = 0;
+  readonly #counts = { found: 0, missing: 0, forwarded: 0 };
+  #isEmpty = true;
   #startMs = 0;
 
   constructor(clock: Clock, meter: BatchMeter<GetOutcome['kind']>) {
@@ -17,17 +17,20 @@ export class OwnReads {
     this.#meter = meter;
   }
 
-  add(isFound: boolean): void {
-    if (this.#found + this.#missing === 0) this.#startMs = this.#clock.monotonicMs();
+  add(kind: 'found' | 'missing' | 'forwarded'): void {
+    if (this.#isEmpty) this.#startMs = this.#clock.monotonicMs();
+    this.#isEmpty = false;
     this.#meter.begin(0);
-    if (isFound) this.#found += 1;
-    else this.#missing += 1;
+    this.#counts[kind] += 1;
   }
 
   endTurn(): void {
-    this.#meter.end('found', this.#found, 0, this.#startMs);
-    this.#meter.end('missing', this.#missing, 0, this.#startMs);
-    this.#found = 0;
-    this.#missing = 0;
+    if (this.#isEmpty) return;
+    this.#isEmpty = true;
+    for (const kind of ['found', 'missing', 'forwarded'] as const) {
+      const count = this.#counts[kind];
+      this.#counts[kind] = 0;
+      this.#meter.end(kind, count, 0, this.#startMs);
+    }
   }
 }

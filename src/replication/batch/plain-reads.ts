@@ -15,17 +15,17 @@ export class PlainReads {
   readonly #ownReads: OwnReads;
 
   constructor(dependencies: BatchDependencies) {
-    const { context, coordinator, meters, openPuts } = dependencies;
+    const { context, coordinator, counters, meters, openPuts } = dependencies;
     this.#dependencies = dependencies;
-    this.#batchParts = { context, coordinator, openPuts, meter: meters.gets };
+    this.#batchParts = { context, coordinator, counters, openPuts, meter: meters.gets };
     this.#ownReads = new OwnReads(context.clock, meters.gets);
   }
 
-  /** As PlainRequests.get(), for a read that needs `r` answers. */
-  get(set: ReplicaSet, r: number, key: KeySpan, answers: ExpectedAnswers): boolean {
+  /** As PlainRequests.get(). */
+  get(set: ReplicaSet, key: KeySpan, answers: ExpectedAnswers): boolean {
     const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
-    if (set.readable.length < r - 1) return false;
-    if (context.rebuild.isRebuilding(key) || openPuts.isResumed(key)) return false;
+    const { r } = set;
+    if (set.readable.length < r - 1 || openPuts.isResumed(key)) return false;
     this.maybeSendEarly(set);
     const peeked = copies.peek(key);
     if (peeked === 'other') return false;
@@ -37,7 +37,7 @@ export class PlainReads {
     const isFound = isKnown && copies.show();
     if (r === 1 && copies.sequence <= context.engine.durableSequence()) {
       this.expect(key, isKnown, isFound, answers, set.rules.ownReceipt, true);
-      this.#ownReads.add(isFound);
+      this.#ownReads.add(answers.isForwarded ? 'forwarded' : isFound ? 'found' : 'missing');
       return true;
     }
     const batch = set.gets ?? this.beginBatch(set, r - 1);

@@ -3,7 +3,6 @@
 
 import type { KeySpan } from '../../storage/engine.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
-import type { QuorumRequirement } from '../protocol/quorum-requirement.ts';
 import type { ExpectedAnswers, PlainValue } from '../protocol/request.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { PutBatch, type PutBatchParts } from './put-batch.ts';
@@ -14,19 +13,19 @@ export class PlainWrites {
   readonly #batchParts: PutBatchParts;
 
   constructor(dependencies: BatchDependencies) {
-    const { context, coordinator, meters, openPuts } = dependencies;
+    const { context, coordinator, counters, meters, openPuts } = dependencies;
     this.#dependencies = dependencies;
-    this.#batchParts = { context, coordinator, openPuts, meter: meters.puts };
+    this.#batchParts = { context, coordinator, counters, openPuts, meter: meters.puts };
   }
 
   /** As PlainRequests.put(). The keyspace of the set must have a write requirement. */
   put(set: ReplicaSet, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
-    const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
-    if (!set.isWritable || context.rebuild.isRebuilding(key)) return false;
-    if (openPuts.isResumed(key)) return false;
+    const { copies, meters, openPuts, scheduler } = this.#dependencies;
+    if (!set.isWritable || openPuts.isResumed(key)) return false;
     const batch = (set.puts as PutBatch | undefined) ?? this.#beginBatch(set);
-    const sequence = copies.put(set.rules.keyspace, key, value, batch.items);
+    const sequence = copies.put(set.keyspace, key, value, batch.items);
     if (sequence === 0) return false;
+    openPuts.noteWritten(key, sequence);
     meters.puts.begin(value.length);
     batch.add(sequence, copies, answers);
     if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
@@ -35,10 +34,8 @@ export class PlainWrites {
 
   #beginBatch(set: ReplicaSet): PutBatch {
     const { scheduler } = this.#dependencies;
-    const { primaries, rules, slot } = set;
-    const terms = { keyspace: rules.keyspace, primaries, slot, need: rules.w as QuorumRequirement };
     const listener = scheduler.listenerOf(set, () => batch.count);
-    const batch = new PutBatch(this.#batchParts, terms, BatchItems.take(), listener);
+    const batch = new PutBatch(this.#batchParts, set, BatchItems.take(), listener);
     set.puts = batch;
     scheduler.sendLater(set);
     return batch;

@@ -1,51 +1,64 @@
-// The plain puts of one turn of the event loop whose keys have the same primaries. They are already
-// in the log and the memtable of this node, and travel to the other primaries in one question.
+// The plain puts of one tick whose keys have the same replicas. They are already in the log and the
+// memtable of this node, and travel to the other replicas in one request. For a replica that is
+// known to be absent, a fallback gets all of them in one request, with hints.
 //
 // While every answer confirms every object, the batch is counted as one write. Any other answer
-// concerns single puts: a replica that knew of other writes, or a lost node for which a fallback
-// can stand in. Such a put becomes a ReplicatedWrite of its own. It gets the answers so far and
-// those that still come. If several puts of its key are open, the last one does (open-puts.ts).
+// concerns single puts: a replica that knew of other writes, or one that is lost unexpectedly, and
+// whose fallback depends on the slot. Such a put becomes a ReplicatedWrite of its own. It gets the
+// answers so far and those that still come. If several puts of its key are open, the last one does
+// (open-puts.ts).
 
 import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import type { Sibling, StoredObject } from '../../causality/siblings.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import type { Timer } from '../../host/host.ts';
 import type { ReplicationContext } from '../context.ts';
 import type { Coordinator } from '../coordinator.ts';
 import type { BatchItems } from '../protocol/batch-items.ts';
 import { ItemReader } from '../protocol/batch-items.ts';
 import {
   type Answer,
+  areLocal,
+  availableFallbacks,
+  fallbackDataCenter,
   hasFallback,
   type MemberIndex,
-  type Question,
+  type PassedQuestion,
 } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import type { KeyAt, Request } from '../protocol/messages.ts';
+import type { KeyAt, OtherCopy, StoreManyRequest } from '../protocol/messages.ts';
 import type { QuorumRequirement } from '../protocol/quorum-requirement.ts';
 import type { ExpectedAnswers, WriteOutcome, WriteReceipt } from '../protocol/request.ts';
 import type { PlainCopies } from '../replica/plain-copies.ts';
 import {
+  askAcrossDataCenters,
+  awaitPrimaries,
   GrowingReceipt,
   type PendingWrite,
   type ReplicatedWrite,
 } from '../write/replicated-write.ts';
 import { WriteQuorum } from '../write/write-quorum.ts';
+import type { FastPathCounters } from './fast-path-counters.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';
 
 export interface PutBatchParts {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly meter: BatchMeter<WriteOutcome['kind']>;
+  readonly counters: FastPathCounters;
   readonly openPuts: OpenPuts;
 }
 
 /** Counts the requests of a batch for admission control and metrics. */
 export interface BatchMeter<Kind> {
   begin(bytes: number): void;
-  /** `count` requests with `bytes` in all have ended. */
-  end(kind: Kind | 'error', count: number, bytes: number, startMs: number): void;
+  /**
+   * `count` requests with `bytes` in all have ended. Those that another node has `forwarded` appear
+   * only in the metrics of that node.
+   */
+  end(kind: Kind | 'error' | 'forwarded', count: number, bytes: number, startMs: number): void;
 }
 
 /** A put that has left the batch; undefined if a later put of the key is written in its place. */
@@ -67,18 +80,21 @@ export interface PutListener {
 
 export interface PutTerms {
   readonly keyspace: Keyspace;
-  readonly primaries: readonly MemberIndex[];
-  /** One of the slots with these primaries. */
+  /** The primaries, on both sides while the slots move. */
+  readonly holders: readonly MemberIndex[];
+  /** Holders that take no writes. All slots of the batch have the same fallback for each. */
+  readonly absent: readonly MemberIndex[];
+  /** One of the slots. */
   readonly slot: Slot;
   readonly need: QuorumRequirement;
 }
 
-export class PutBatch implements Question, PendingWrite {
+export class PutBatch implements PassedQuestion, PendingWrite {
   readonly items: BatchItems;
   readonly receipt: WriteReceipt;
   readonly deadlineMs: number;
   readonly budgetMs: number;
-  request: Request;
+  request: StoreManyRequest;
   readonly #parts: PutBatchParts;
   readonly #terms: PutTerms;
   readonly #startMs: number;
@@ -106,6 +122,10 @@ export class PutBatch implements Question, PendingWrite {
   readonly #lost: MemberIndex[] = [];
   /** By index of the item. */
   #strays: Map<number, Stray> | undefined;
+  /** Allocated on first use, because few batches need fallbacks. */
+  #askedFallbacks: MemberIndex[] | undefined;
+  /** Ends the wait for primaries when the quorum is reached only with fallbacks. */
+  #primariesTimer: Timer | undefined;
   #isSent = false;
   #isDecided = false;
   #isOver = false;
@@ -121,9 +141,9 @@ export class PutBatch implements Question, PendingWrite {
     this.#startMs = clock.monotonicMs();
     this.budgetMs = requestMs;
     this.deadlineMs = this.#startMs + requestMs;
-    const { keyspace, need, primaries } = terms;
+    const { keyspace, need, holders } = terms;
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: items.view() };
-    this.#quorum = new WriteQuorum(need, primaries, view, true);
+    this.#quorum = new WriteQuorum(need, holders, view, true);
     this.#growingReceipt = new GrowingReceipt(this.#quorum, keyspace.durability, view);
     this.receipt = this.#growingReceipt;
   }
@@ -143,8 +163,9 @@ export class PutBatch implements Question, PendingWrite {
     return this.#firstDot;
   }
 
-  hasPrimariesOf(other: PutBatch): boolean {
-    const [ours, theirs] = [this.#terms.primaries, other.#terms.primaries];
+  mayShareKeysWith(other: PutBatch): boolean {
+    if (this.receipt.epoch !== other.receipt.epoch) return true;
+    const [ours, theirs] = [this.#terms.holders, other.#terms.holders];
     return ours === theirs || ours.every((member) => theirs.includes(member));
   }
 
@@ -173,21 +194,26 @@ export class PutBatch implements Question, PendingWrite {
     this.#numbers.push(answers.expectWritten(this.receipt, written, context));
   }
 
-  /** Asks the other primaries. Called once, at the end of the turn. */
+  /** Asks the other holders. Called once, at the end of the tick. */
   send(): void {
     const { context, coordinator } = this.#parts;
     const { peers, view } = context;
-    const { keyspace, primaries } = this.#terms;
-    const others = primaries.filter((member) => member !== view.self);
+    const { absent, holders, keyspace } = this.#terms;
+    const down = absent.length === 0 ? absent : absent.filter((member) => !view.isAlive(member));
+    const others = holders.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
     this.#isSent = true;
-    if (others.length > 0) peers.ask(others, this);
-    else coordinator.ownDisk.add(this);
+    if (others.length === 0) coordinator.ownDisk.add(this);
+    else if (areLocal(view, others) || !peers.allSupport('forwarded-batches'))
+      peers.ask(others, this);
+    else askAcrossDataCenters(context, others, this);
     this.#durable = this.#whenDurable();
     this.#durable.then(
       () => this.#countOwn(true),
       () => this.#countOwn(false),
     );
+    // Their fallbacks are asked now, so that the requests share frames with the others.
+    for (const member of down) this.onAnswer(member, { kind: 'lost', wasSent: false });
   }
 
   /**
@@ -208,32 +234,72 @@ export class PutBatch implements Question, PendingWrite {
 
   onAnswer(member: MemberIndex, answer: Answer): void {
     if (answer.kind === 'stored-many') {
-      const { replica } = this.#parts.context;
-      for (const { context, index } of answer.others) {
-        replica.learnContext(context);
-        this.#closable?.delete(index);
-      }
-      if (!this.#isDecided) this.#stray(answer.others.map(({ index }) => index));
-      const contexts = new Map(answer.others.map(({ index, context }) => [index, context]));
-      for (const [index, write] of this.#strays ?? []) {
-        // A replica that is not among the others knows nothing more than the put.
-        write?.onAnswer(member, { kind: 'stored', context: contexts.get(index) ?? EMPTY_VECTOR });
-      }
+      this.#noteOthers(answer.others);
+      if (this.#strays !== undefined) this.#passToStrays(member, answer.others);
       this.#confirmed.push(member);
       this.#quorum.addAck(member);
-    } else {
-      const { context } = this.#parts;
-      const { keyspace, slot } = this.#terms;
-      if (hasFallback(context.view, keyspace, slot, member)) this.#stray(this.#numbers.keys());
-      else {
-        const { replica, view } = context;
-        replica.addHints(view.nodeNumber(member), keysIn(keyspace, this.items));
-      }
-      for (const write of this.#strays?.values() ?? []) write?.onAnswer(member, answer);
-      this.#lost.push(member);
-      this.#quorum.addFailure(member);
-    }
+    } else this.#replace(member, answer);
     this.#conclude();
+  }
+
+  #passToStrays(member: MemberIndex, others: readonly OtherCopy[]): void {
+    const contexts = new Map(others.map(({ index, context }) => [index, context]));
+    for (const [index, write] of this.#strays ?? []) {
+      // A replica that is not among the others knows nothing more than the put.
+      write?.onAnswer(member, { kind: 'stored', context: contexts.get(index) ?? EMPTY_VECTOR });
+    }
+  }
+
+  /** Lets a fallback store the puts that `member` did not store, or keeps hints for it. */
+  #replace(member: MemberIndex, answer: Answer): void {
+    const { view } = this.#parts.context;
+    const { absent, keyspace, slot } = this.#terms;
+    const isSingly = !absent.includes(member) && hasFallback(view, keyspace, slot, member);
+    if (isSingly) this.#stray(this.#numbers.keys());
+    for (const write of this.#strays?.values() ?? []) write?.onAnswer(member, answer);
+    this.#lost.push(member);
+    this.#quorum.noteAbsent(member);
+    if (isSingly) this.#quorum.addFailure(member);
+    else this.#askFallback(member);
+  }
+
+  /** Asks the next fallback for `holder`. Puts that have left the batch ask for themselves. */
+  #askFallback(holder: MemberIndex): void {
+    const { clock, peers, replica, requestMs, view } = this.#parts.context;
+    const { keyspace, slot } = this.#terms;
+    const asked = (this.#askedFallbacks ??= []);
+    const where = fallbackDataCenter(view, keyspace, holder);
+    const fallback = availableFallbacks(view, keyspace, slot, where).find((member) => {
+      return !asked.includes(member) && peers.supports(member, 'forwarded-batches');
+    });
+    const target = view.nodeNumber(holder);
+    // Once the outcome is known, no client waits any more and the fallback has time.
+    const budgetMs = this.#isOver ? requestMs : this.deadlineMs - clock.monotonicMs();
+    if (fallback === undefined || budgetMs <= 0) {
+      replica.addHints(target, keysIn(keyspace, this.items));
+      this.#quorum.addFailure(holder);
+      return;
+    }
+    const onAnswer = (_: MemberIndex, answer: Answer) => {
+      if (answer.kind === 'stored-many') {
+        this.#noteOthers(answer.others);
+        this.#quorum.addFallback(holder, fallback);
+      } else this.#askFallback(holder);
+      this.#conclude();
+    };
+    asked.push(fallback);
+    const request = { ...this.request, kind: 'store-hints', target } as const;
+    peers.ask([fallback], { request, budgetMs, onAnswer });
+  }
+
+  /** Takes the puts out of the batch for which a node knew other writes. */
+  #noteOthers(others: readonly OtherCopy[]): void {
+    if (others.length === 0) return;
+    for (const { context, index } of others) {
+      this.#parts.context.replica.learnContext(context);
+      this.#closable?.delete(index);
+    }
+    if (!this.#isDecided) this.#stray(others.map(({ index }) => index));
   }
 
   /** The local disk has not answered in time: each put reports for itself what it has reached. */
@@ -257,11 +323,13 @@ export class PutBatch implements Question, PendingWrite {
 
   #conclude(): void {
     const quorum = this.#quorum;
+    const { clock, view } = this.#parts.context;
     const state = this.#isDecided ? 'reached' : quorum.state();
     if (state === 'impossible') this.#stray(this.#numbers.keys());
-    if (!this.#isDecided && state === 'reached') this.#confirm();
-    else if (quorum.waitsOnlyFor(this.#parts.context.view.self))
-      this.#parts.coordinator.ownDisk.add(this);
+    if (!this.#isDecided && state === 'reached') {
+      if (!quorum.mayDoWithoutFallbacks()) this.#confirm();
+      else this.#primariesTimer ??= awaitPrimaries(clock, this.deadlineMs, () => this.#confirm());
+    } else if (quorum.waitsOnlyFor(view.self)) this.#parts.coordinator.ownDisk.add(this);
     if (!quorum.isComplete()) return;
     this.#growingReceipt.settle();
     // A write of its own shortens its context when it has been confirmed everywhere.
@@ -280,16 +348,21 @@ export class PutBatch implements Question, PendingWrite {
   /** W copies of all puts that are still in the batch are durable. */
   #confirm(): void {
     this.#isDecided = true;
+    this.#primariesTimer?.cancel();
     if (this.#parts.openPuts.hasOpenBefore(this)) this.#noteOvertaking();
     this.#end();
     const strays = this.#strays;
     const count = this.#numbers.length;
+    let forwarded = 0;
     for (let index = 0; index < count; index++) {
       if (strays?.has(index)) continue;
-      (this.#answers[index] as ExpectedAnswers).confirm(this.#numbers[index] as number);
+      const answers = this.#answers[index] as ExpectedAnswers;
+      if (answers.isForwarded) forwarded += 1;
+      answers.confirm(this.#numbers[index] as number);
     }
-    const confirmed = count - (strays?.size ?? 0);
-    if (confirmed > 0) this.#count('ok', confirmed);
+    const own = count - (strays?.size ?? 0) - forwarded;
+    if (own > 0) this.#count('ok', own);
+    if (forwarded > 0) this.#count('forwarded', forwarded);
   }
 
   #noteOvertaking(): void {
@@ -303,7 +376,7 @@ export class PutBatch implements Question, PendingWrite {
   }
 
   /** Takes all values for equally long. The last puts get the bytes that are left. */
-  #count(kind: WriteOutcome['kind'] | 'error', count: number): void {
+  #count(kind: WriteOutcome['kind'] | 'error' | 'forwarded', count: number): void {
     const bytes = Math.round((this.#valueBytes * count) / this.#uncounted);
     this.#uncounted -= count;
     this.#valueBytes -= bytes;
@@ -358,7 +431,7 @@ export class PutBatch implements Question, PendingWrite {
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), change };
     const durable = this.#durable ?? this.#whenDurable();
     const minted = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
-    const { need, primaries: holders } = this.#terms;
+    const { need, holders } = this.#terms;
     const sent = { need, holders, deadlineMs: this.deadlineMs };
     const { write, outcome } = this.#parts.coordinator.resumePut(request, minted, sent);
     this.#addStray(index, write);
@@ -386,12 +459,13 @@ export class PutBatch implements Question, PendingWrite {
   async #correctWith(index: number, outcome: Promise<WriteOutcome>): Promise<void> {
     const answers = this.#answers[index] as ExpectedAnswers;
     const number = this.#numbers[index] as number;
+    this.#parts.counters.unbatched.replies += 1;
     try {
       const result = await outcome;
-      this.#count(result.kind, 1);
+      this.#count(answers.isForwarded ? 'forwarded' : result.kind, 1);
       answers.correct(number, result);
     } catch (error) {
-      this.#count('error', 1);
+      this.#count(answers.isForwarded ? 'forwarded' : 'error', 1);
       answers.correct(number, { kind: 'failed', error });
     }
   }

@@ -1,70 +1,85 @@
 // Groups the slots of a keyspace by their replicas. There are far fewer replica sets than slots,
 // and the plain requests for one set share their batches. What a set knows about the health of its
 // members is refreshed once per event-loop tick.
+//
+// Slots share a set if a write goes to the same nodes and needs the same answers. So a slot that
+// moves has a set with the primaries of both sides, and while a replica is absent its sets are
+// divided by the fallback that replaces it.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import type { Timer } from '../../host/host.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../context.ts';
 import type { Coordinator } from '../coordinator.ts';
-import { areLocal, hasFallback, type MemberIndex } from '../protocol/cluster-view.ts';
+import { availableFor } from '../located-key.ts';
+import {
+  type Answer,
+  areLocal,
+  availableFallbacks,
+  fallbackDataCenter,
+  localFirst,
+  type MemberIndex,
+} from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import { type QuorumRequirement, usualRequirement } from '../protocol/quorum-requirement.ts';
+import {
+  amongOnly,
+  counts,
+  type QuorumRequirement,
+  usualRequirement,
+} from '../protocol/quorum-requirement.ts';
 import type { Receipt } from '../protocol/request.ts';
-import { WriteQuorum } from '../write/write-quorum.ts';
-import type { BatchScheduler } from './batch-scheduler.ts';
-import { type GetBatch, ReadReceipt } from './get-batch.ts';
-import type { KeepBatch } from './keep-batch.ts';
-import type { PutBatch } from './put-batch.ts';
+import type { BatchQueue, BatchScheduler } from './batch-scheduler.ts';
+import { ReadReceipt } from './get-batch.ts';
+import type { PutTerms } from './put-batch.ts';
 
-/** How the plain requests of a keyspace are counted. Undefined: it has none of this kind. */
+/** How the plain requests of a keyspace are served. */
 export interface Rules {
   readonly keyspace: Keyspace;
-  readonly r: number | undefined;
+  /** Whether its reads can travel in batches. */
+  readonly hasReads: boolean;
+  /** The write requirement; undefined if this node cannot serve the level of the keyspace. */
   readonly w: QuorumRequirement | undefined;
+  /** Whether a level depends on the data center of the node that the client asked. */
+  readonly dependsOnHome: boolean;
   /** Of a read that asks no other node. */
   readonly ownReceipt: Receipt;
-  /** There are far fewer of them than slots. The first two are none: see `setOfSlot`. */
+  /** The first two elements are undefined: see `setOfSlot`. */
   readonly sets: (ReplicaSet | undefined)[];
   /** By slot the index of its set: UNKNOWN until it is needed, and NO_SET if it has none. */
   readonly setOfSlot: Uint16Array;
+  /** The index of each set, by what its slots have in common. */
+  readonly setNamed: Map<string, number>;
 }
 
-/** The primaries of some slots, and the batches for them that are filling. */
-export interface ReplicaSet {
+/** The replicas of some slots, of which this node is a primary, and their filling batches. */
+export interface ReplicaSet extends PutTerms, BatchQueue {
   readonly rules: Rules;
+  /** They answer reads. Unless the slots move, these are the holders. */
   readonly primaries: readonly MemberIndex[];
-  /** The primaries besides this node, beginning with each of them once. */
+  /** Number of answers that a read needs, with that of this node. */
+  readonly r: number;
+  /** The other primaries that count for reads, near ones first, in each rotation of those. */
   readonly orders: readonly (readonly MemberIndex[])[];
-  /** One of the slots. */
-  readonly slot: Slot;
-  /** The tick for which the next two fields hold. */
+  /** The tick for which the next three fields hold. */
   tick: number;
   /** The others that can be asked to compare versions, in the order in which they are asked. */
   readable: readonly MemberIndex[];
-  /** Whether all others take writes, but for those that are away and get hints. */
+  /** Whether enough holders and fallbacks take batches of writes. */
   isWritable: boolean;
-  gets: GetBatch | undefined;
-  /** Of a linearizable keyspace all are of the second kind, of others none. */
-  puts: PutBatch | KeepBatch | undefined;
-  /** Number of requests in batches that were sent and are not over. */
-  getsInFlight: number;
-  putsInFlight: number;
-  /** Whether the log of this node is writing the last batch of puts that was sent. */
-  isLogging: boolean;
-  /** Sends a batch that was held back for too long. */
-  timer: Timer | undefined;
+  /** Whether a holder seems down only because this node has just started. */
+  hasUnknownHolder: boolean;
 }
 
 const UNKNOWN = 0;
 const NO_SET = 1;
 const NOBODY: readonly MemberIndex[] = [];
+const NO_BYTES = Buffer.alloc(0);
 
 export class ReplicaSets {
   readonly #context: ReplicationContext;
   readonly #coordinator: Coordinator;
   readonly #scheduler: BatchScheduler;
   readonly #rules: (Rules | undefined)[] = [];
+  #isResetDue = false;
 
   constructor(context: ReplicationContext, coordinator: Coordinator, scheduler: BatchScheduler) {
     this.#context = context;
@@ -72,8 +87,10 @@ export class ReplicaSets {
     this.#scheduler = scheduler;
   }
 
-  /** Sends the waiting batches of all sets and forgets the sets. */
+  /** Sends all waiting batches and forgets the sets. */
   reset(): void {
+    this.#isResetDue = false;
+    this.#scheduler.endTick();
     for (const rules of this.#rules) {
       for (const set of rules?.sets ?? []) if (set !== undefined) this.#scheduler.send(set, true);
     }
@@ -81,30 +98,11 @@ export class ReplicaSets {
   }
 
   rulesOf(number: KeyspaceNumber): Rules {
-    return (this.#rules[number] ??= this.#newRules(number));
+    return (this.#rules[number] ??= this.#createRules(number));
   }
 
-  #newRules(number: KeyspaceNumber): Rules {
-    const { view } = this.#context;
-    const keyspace = view.keyspace(number);
-    const home = view.dataCenterOf(view.self);
-    const r = usualRequirement(keyspace, 'R', home);
-    const w = usualRequirement(keyspace, 'W', home);
-    const isMerged = keyspace.merge !== undefined;
-    return {
-      keyspace,
-      r: r?.length === 1 && !isMerged ? r[0]?.needed : undefined,
-      w,
-      ownReceipt: new ReadReceipt(view, keyspace),
-      sets: [undefined, undefined],
-      setOfSlot: new Uint16Array(SLOT_COUNT),
-    };
-  }
-
-  /** Undefined if this node is no primary of the key, or if others are in other data centers. */
+  /** Undefined if this node is no primary of the key. */
   setOf(rules: Rules, key: KeySpan): ReplicaSet | undefined {
-    const { view } = this.#context;
-    if (view.isOverruled(key.keyspace)) return undefined;
     const { sets, setOfSlot } = rules;
     if (setOfSlot[key.slot] === UNKNOWN) setOfSlot[key.slot] = this.#indexOfSet(rules, key.slot);
     const set = sets[setOfSlot[key.slot] as number];
@@ -112,67 +110,160 @@ export class ReplicaSets {
     return set;
   }
 
-  #indexOfSet(rules: Rules, slot: Slot): number {
-    const { view } = this.#context;
-    const { keyspace, sets } = rules;
-    const primaries = view.primaries(keyspace, slot);
-    // To others, or to fewer: then writes need enough copies on both sides.
-    const isMoving = view.holders(keyspace, slot) !== primaries;
-    const isUsual = view.keyspace(keyspace.number, slot).n === keyspace.n;
-    if (isMoving || !isUsual || !primaries.includes(view.self)) return NO_SET;
-    if (!areLocal(view, primaries)) return NO_SET;
-    // Slots with the same primaries in another order share their batches.
-    const known = sets.findIndex((set) => set?.primaries.every((each) => primaries.includes(each)));
-    if (known >= 0) return known;
-    const others = primaries.filter((member) => member !== view.self);
-    const orders = others.map((_, first) => [...others.slice(first), ...others.slice(0, first)]);
-    sets.push({
-      ...{ rules, primaries, orders, slot, tick: -1, readable: others, isWritable: false },
-      ...{ gets: undefined, getsInFlight: 0, timer: undefined },
-      ...{ puts: undefined, putsInFlight: 0, isLogging: false },
-    });
-    return sets.length - 1;
-  }
-
   /** Determines which members can serve requests in the current tick. */
   refresh(set: ReplicaSet): void {
-    const { clock, peers, view } = this.#context;
-    const { hedger } = this.#coordinator.reader;
-    const nowMs = clock.monotonicMs();
+    const { peers, view } = this.#context;
+    const { absent, holders, primaries } = set;
+    // An earlier release refuses a batch for a slot that it is about to get.
+    const capability = holders === primaries ? 'batches' : 'forwarded-batches';
+    let hasAbsent = false;
     set.tick = this.#scheduler.tick;
     this.#scheduler.awaitTickEnd();
-    const { orders } = set;
-    const others = orders[this.#coordinator.reader.nextRotation() % orders.length] ?? NOBODY;
-    let isLate = false;
-    let areThere = true;
     set.isWritable = true;
-    for (const member of others) {
-      const isAlive = view.isAlive(member);
-      const isThere = isAlive && peers.supports(member, 'batches');
-      if (!isThere) areThere = false;
-      if (isAlive && (!isThere || view.isDiskFull(member))) set.isWritable = false;
-      if (hedger.isLate(member, nowMs)) isLate = true;
+    set.hasUnknownHolder = false;
+    for (const member of holders) {
+      const isAbsent = this.#isAbsent(member);
+      if (isAbsent !== absent.includes(member)) this.#resetLater();
+      if (isAbsent) hasAbsent = true;
+      if (!view.isAlive(member)) set.hasUnknownHolder ||= view.isUnknown(member);
+      else if (!peers.supports(member, capability)) set.isWritable = false;
     }
-    set.isWritable &&= areThere || this.#isWritableWithout(set);
-    set.readable = others;
-    if (areThere && !isLate) return;
-    const able = others.filter(
-      (member) => view.isAlive(member) && peers.supports(member, 'batches'),
-    );
-    const late = able.filter((member) => hedger.isLate(member, nowMs));
-    set.readable = [...able.filter((member) => !late.includes(member)), ...late];
+    set.isWritable &&= !hasAbsent || this.#isWritableWithoutAbsent(set);
+    set.readable = this.#chooseReadable(set);
   }
 
-  /** Whether all that is left to do for the members that are away is to keep hints. */
-  #isWritableWithout({ primaries, rules, slot }: ReplicaSet): boolean {
+  #createRules(number: KeyspaceNumber): Rules {
     const { view } = this.#context;
-    const { keyspace, w = [] } = rules;
-    const quorum = new WriteQuorum(w, primaries, view, true);
-    for (const member of primaries) {
-      if (view.isAlive(member)) continue;
-      if (hasFallback(view, keyspace, slot, member)) return false;
-      quorum.addFailure(member);
+    const keyspace = view.keyspace(number);
+    const home = view.dataCenterOf(view.self);
+    const r = usualRequirement(keyspace, 'R', home);
+    return {
+      keyspace,
+      hasReads: r?.length === 1 && keyspace.merge === undefined,
+      w: usualRequirement(keyspace, 'W', home),
+      dependsOnHome: keyspace.r === 'local-quorum' || keyspace.w === 'local-quorum',
+      ownReceipt: new ReadReceipt(view, keyspace),
+      sets: [undefined, undefined],
+      setOfSlot: new Uint16Array(SLOT_COUNT),
+      setNamed: new Map(),
+    };
+  }
+
+  #indexOfSet(rules: Rules, slot: Slot): number {
+    const { view } = this.#context;
+    const keyspace = view.keyspace(rules.keyspace.number, slot);
+    const primaries = view.primaries(keyspace, slot);
+    if (!primaries.includes(view.self)) return NO_SET;
+    const holders = view.holders(keyspace, slot);
+    const isMoving = holders !== primaries;
+    if (keyspace.isLinearizable) {
+      const isUsual = !isMoving && keyspace.n === rules.keyspace.n;
+      if (!isUsual || !areLocal(view, primaries)) return NO_SET;
     }
-    return quorum.state() !== 'impossible';
+    const absent = holders.filter((member) => this.#isAbsent(member));
+    const fallbacks = absent.map(
+      (member) => this.#fallbacksFor(keyspace, slot, member).next().value,
+    );
+    const other = isMoving ? view.otherSide(keyspace, slot)?.primaries : undefined;
+    // Slots with the same members in another order share their batches.
+    const name = [primaries, other, absent, fallbacks].map((each) => each?.toSorted()).join('|');
+    let index = rules.setNamed.get(name);
+    if (index === undefined) {
+      index = rules.sets.push(this.#createSet(rules, slot, absent)) - 1;
+      rules.setNamed.set(name, index);
+    }
+    return index;
+  }
+
+  #createSet(rules: Rules, slot: Slot, absent: readonly MemberIndex[]): ReplicaSet {
+    const { view } = this.#context;
+    const home = view.dataCenterOf(view.self);
+    const keyspace = view.keyspace(rules.keyspace.number, slot);
+    const [primaries, holders] = [view.primaries(keyspace, slot), view.holders(keyspace, slot)];
+    const [share = { needed: Number.POSITIVE_INFINITY }] =
+      usualRequirement(keyspace, 'R', home) ?? [];
+    const others = primaries.filter(
+      (member) => member !== view.self && counts(share, view, member),
+    );
+    const orders = others.map((_, first) => {
+      return localFirst(view, [...others.slice(first), ...others.slice(0, first)]);
+    });
+    let need = usualRequirement(keyspace, 'W', home) ?? [];
+    const other = holders === primaries ? undefined : view.otherSide(keyspace, slot);
+    if (other !== undefined) {
+      const needThere = usualRequirement(other.keyspace, 'W', home) ?? [];
+      need = [...amongOnly(need, primaries), ...amongOnly(needThere, other.primaries)];
+    }
+    return {
+      ...{ rules, keyspace, slot, primaries, holders, absent, need, r: share.needed, orders },
+      ...{ tick: -1, readable: others, isWritable: false, hasUnknownHolder: false },
+      ...{ gets: undefined, getsInFlight: 0, timer: undefined },
+      ...{ puts: undefined, putsInFlight: 0, isLogging: false },
+    };
+  }
+
+  /** Whether the member is known to take no writes. */
+  #isAbsent(member: MemberIndex): boolean {
+    const { view } = this.#context;
+    return member !== view.self && (!view.isAlive(member) || view.isDiskFull(member));
+  }
+
+  #fallbacksFor(keyspace: Keyspace, slot: Slot, member: MemberIndex) {
+    const { view } = this.#context;
+    return availableFallbacks(view, keyspace, slot, fallbackDataCenter(view, keyspace, member));
+  }
+
+  /** Whether the quorum can be reached, and the fallback of each absent holder takes batches. */
+  #isWritableWithoutAbsent({ holders, keyspace, need, primaries, slot }: ReplicaSet): boolean {
+    const { peers, view } = this.#context;
+    for (const member of holders) {
+      if (!this.#isAbsent(member)) continue;
+      if (keyspace.isLinearizable && view.isAlive(member)) return false;
+      const fallback = this.#fallbacksFor(keyspace, slot, member).next().value;
+      if (fallback !== undefined && !peers.supports(fallback, 'forwarded-batches')) return false;
+    }
+    const at = { keyspace: keyspace.number, slot, key: NO_BYTES };
+    const located = { keyspace, at, primaries, holders };
+    return need.every((share) => availableFor(view, located, share).got >= share.needed);
+  }
+
+  /** The live readers in the next rotation. Those that are late or being rebuilt come last. */
+  #chooseReadable({ keyspace, orders }: ReplicaSet): readonly MemberIndex[] {
+    const { clock, peers, view } = this.#context;
+    const { reader } = this.#coordinator;
+    const nowMs = clock.monotonicMs();
+    const others = orders[reader.nextRotation() % orders.length] ?? NOBODY;
+    const isAble = (member: MemberIndex) =>
+      view.isAlive(member) && peers.supports(member, 'batches');
+    const isImpaired = (member: MemberIndex) => {
+      return reader.hedger.isLate(member, nowMs) || view.isRebuilding(member);
+    };
+    if (others.every((member) => isAble(member) && !isImpaired(member))) return others;
+    const able = others.filter(isAble);
+    const impaired = able.filter(isImpaired);
+    for (const member of impaired) {
+      if (reader.hedger.maybeProbe(member, nowMs)) this.#probe(keyspace, member, nowMs);
+    }
+    return [...able.filter((member) => !impaired.includes(member)), ...impaired];
+  }
+
+  /** Measures a member that reads avoid with an empty batch, to notice when it has recovered. */
+  #probe({ number: keyspace }: Keyspace, member: MemberIndex, nowMs: number): void {
+    const { clock, peers, requestMs } = this.#context;
+    const { times } = this.#coordinator.reader.hedger;
+    const onAnswer = (_: MemberIndex, answer: Answer) => {
+      if (answer.kind === 'lost') times.lost(member);
+      else times.answered(member, clock.monotonicMs() - nowMs, false);
+    };
+    times.asked(member, nowMs);
+    const request = { kind: 'compare-many', keyspace, items: NO_BYTES } as const;
+    peers.ask([member], { request, budgetMs: requestMs, onAnswer });
+  }
+
+  /** Regroups the slots after this tick, because a holder has gone or returned. */
+  #resetLater(): void {
+    if (this.#isResetDue) return;
+    this.#isResetDue = true;
+    this.#context.clock.atTurnEnd(() => this.reset());
   }
 }

@@ -1,18 +1,17 @@
-// The entrance for plain reads and writes: those of one key, whose only option is a time to live.
-// What all clients send in one turn of the event loop is collected here and travels together: one
-// batch of the log, one question to each other node, and no object for a key.
+// The fast path for plain reads and writes: those of one key, whose only option is a time to live.
+// What all clients send in one event-loop tick is collected here and travels together: one batch of
+// the log, one frame to each other node, and hardly an object for a key.
 //
-//   get, put ──► own copy ──► expected answer ──► end of the turn: other primaries are asked
-//                                                    └─► the answer is confirmed, or corrected
+//   this node is a primary   own copy ──► expected answer ──► other replicas confirm or correct it
+//   it is not                forwarded to a primary, which does the above (plain-forwarder.ts)
 //
-// A request that does not fit is not taken, and the coordinator gets it: for example if this node
-// is no primary of the key or would have to read it from disk, if a fallback has to stand in for a
-// primary that is away, or if the key has several siblings. Nothing is decided here that the
-// coordinator decides: a batch only recognizes that all replicas agree, and whatever differs
-// becomes a request of its own.
+// A request that does not fit is declined, and the coordinator gets it: for example if the key has
+// several siblings, or too few replicas are alive. Nothing is decided here that the coordinator
+// decides: a batch only recognizes that the replicas agree, and whatever differs becomes a request
+// of its own.
 //
 // A client that sends a put and then a get of the same key reads its own write, because both use
-// the own copy in this order. The other direction is up to the caller: a get that is read again
+// the same copy in this order. The other direction is up to the caller: a get that is read again
 // could see a later put.
 
 import type { ByteSpan } from '../../base/bytes.ts';
@@ -25,65 +24,102 @@ import type { ExpectedAnswers, PlainRequests, PlainValue } from '../protocol/req
 import { PlainCopies } from '../replica/plain-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
+import { createFastPathCounters, type UnbatchedReason } from './fast-path-counters.ts';
+import type { LocalRequests } from './forward-responder.ts';
 import { LinearizableRequests } from './linearizable-requests.ts';
 import { OpenPuts } from './open-puts.ts';
+import { PlainForwarder } from './plain-forwarder.ts';
 import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';
-import { ReplicaSets } from './replica-sets.ts';
+import { type ReplicaSet, ReplicaSets, type Rules } from './replica-sets.ts';
 
 export class TurnBatches implements PlainRequests {
+  readonly counters = createFastPathCounters();
   readonly copies: PlainCopies;
   readonly #context: ReplicationContext;
   readonly #coordinator: Coordinator;
-  readonly #scheduler: BatchScheduler;
   readonly #sets: ReplicaSets;
   readonly #reads: PlainReads;
   readonly #writes: PlainWrites;
+  readonly #forwarder: PlainForwarder;
   readonly #linearizable: LinearizableRequests;
   readonly #key = new KeySpan();
   /** Takes the requests of a linearizable keyspace only where this node leads. */
   readonly led: PlainRequests = {
     get: (keyspace, span, answers) => {
       const rules = this.#sets.rulesOf(keyspace);
-      if (rules.r === undefined || this.#context.admission.isFull('read')) return false;
-      return this.#noted(this.#linearizable.getLed(rules, this.#locate(keyspace, span), answers));
+      if (this.#refusalOf(rules, 'read') !== undefined) return false;
+      const key = this.#locate(keyspace, span);
+      return this.#linearizable.getLed(rules, key, answers) && this.#noteTraffic(key);
     },
     put: (keyspace, span, value, answers) => {
       const rules = this.#sets.rulesOf(keyspace);
-      if (rules.w === undefined || this.#context.admission.isFull('write')) return false;
-      return this.#noted(
-        this.#linearizable.putLed(rules, this.#locate(keyspace, span), value, answers),
-      );
+      if (this.#refusalOf(rules, 'write') !== undefined) return false;
+      const key = this.#locate(keyspace, span);
+      return this.#linearizable.putLed(rules, key, value, answers) && this.#noteTraffic(key);
+    },
+  };
+  /** Takes the requests that another node has forwarded, and admitted as a batch. */
+  readonly forwarded: LocalRequests = {
+    get: (key, answers) => {
+      const set = this.#setForForwarded(key);
+      if (set === undefined || !set.rules.hasReads) return false;
+      return this.#reads.get(set, key, answers) && this.#noteTraffic(key);
+    },
+    put: (key, value, answers) => {
+      const set = this.#setForForwarded(key);
+      if (set === undefined || set.rules.w === undefined) return false;
+      return this.#writes.put(set, key, value, answers) && this.#noteTraffic(key);
     },
   };
 
   constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
+    const { counters } = this;
     const copies = new PlainCopies(context, context.replica);
     const scheduler = new BatchScheduler(context.clock, () => {
       this.#reads.endTick();
+      this.#forwarder.endTick();
       this.#linearizable.endTick();
     });
     const sets = new ReplicaSets(context, coordinator, scheduler);
     const openPuts = new OpenPuts();
-    const dependencies = { context, coordinator, meters, copies, openPuts, sets, scheduler };
+    const dependencies = {
+      context,
+      coordinator,
+      meters,
+      counters,
+      copies,
+      openPuts,
+      sets,
+      scheduler,
+    };
     this.copies = copies;
     this.#context = context;
     this.#coordinator = coordinator;
-    this.#scheduler = scheduler;
     this.#sets = sets;
     this.#reads = new PlainReads(dependencies);
     this.#writes = new PlainWrites(dependencies);
+    this.#forwarder = new PlainForwarder(dependencies);
     this.#linearizable = new LinearizableRequests(dependencies, this.#reads);
   }
 
   get(keyspace: KeyspaceNumber, span: ByteSpan, answers: ExpectedAnswers): boolean {
     const rules = this.#sets.rulesOf(keyspace);
-    if (rules.r === undefined || this.#context.admission.isFull('read')) return false;
+    const refusal = this.#refusalOf(rules, 'read');
+    if (refusal !== undefined) return this.#decline(refusal);
     const key = this.#locate(keyspace, span);
-    if (rules.keyspace.isLinearizable)
-      return this.#noted(this.#linearizable.get(rules, key, answers));
-    const set = this.#sets.setOf(rules, key);
-    return set !== undefined && this.#noted(this.#reads.get(set, rules.r, key, answers));
+    if (rules.keyspace.isLinearizable) {
+      return this.#linearizable.get(rules, key, answers)
+        ? this.#accept('local')
+        : this.#decline('key');
+    }
+    const set = this.#setForClient(rules, key, answers);
+    if (set === undefined) {
+      const isForwarded = answers.mayForward && this.#forwarder.get(rules, key, answers);
+      return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+    }
+    if (this.#reads.get(set, key, answers)) return this.#accept('local');
+    return this.#decline(set.readable.length < set.r - 1 ? 'replicas' : 'key');
   }
 
   put(
@@ -93,27 +129,68 @@ export class TurnBatches implements PlainRequests {
     answers: ExpectedAnswers,
   ): boolean {
     const rules = this.#sets.rulesOf(keyspace);
-    if (rules.w === undefined || this.#context.admission.isFull('write')) return false;
+    const refusal = this.#refusalOf(rules, 'write');
+    if (refusal !== undefined) return this.#decline(refusal);
     const { ttlMs } = rules.keyspace;
     if (ttlMs !== 0 && value.expiresAt === 0) value.expiresAt = this.#context.view.wallMs() + ttlMs;
     const key = this.#locate(keyspace, span);
-    if (rules.keyspace.isLinearizable)
-      return this.#noted(this.#linearizable.put(rules, key, value, answers));
-    const set = this.#sets.setOf(rules, key);
-    return set !== undefined && this.#noted(this.#writes.put(set, key, value, answers));
+    if (rules.keyspace.isLinearizable) {
+      const isTaken = this.#linearizable.put(rules, key, value, answers);
+      return isTaken ? this.#accept('local') : this.#decline('key');
+    }
+    const set = this.#setForClient(rules, key, answers);
+    if (set === undefined) {
+      const isForwarded = answers.mayForward && this.#forwarder.put(rules, key, value, answers);
+      return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+    }
+    if (this.#writes.put(set, key, value, answers)) return this.#accept('local');
+    return this.#decline(set.isWritable ? 'key' : 'replicas');
   }
 
-  /** Sends what is waiting and forgets the replica sets, because the topology is about to change. */
+  /** Sends what is waiting and forgets the replica sets. Call it before the topology changes. */
   renew(): void {
-    this.#scheduler.endTick();
-    this.#coordinator.stores.sendAll();
     this.#sets.reset();
+    this.#coordinator.stores.sendAll();
   }
 
-  /** Counts the present request if it was taken. If not, the coordinator counts it. */
-  #noted(isTaken: boolean): boolean {
-    if (isTaken) this.#context.traffic.note(this.#key.slot);
-    return isTaken;
+  /** Why no request of this kind is taken at the moment; undefined if one may be. */
+  #refusalOf(rules: Rules, kind: 'read' | 'write'): UnbatchedReason | undefined {
+    const { admission, view } = this.#context;
+    const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
+    if (!isServed || view.isOverruled(rules.keyspace.number)) return 'keyspace';
+    return admission.isFull(kind) ? 'overload' : undefined;
+  }
+
+  /** The set of the key, or undefined if another node should coordinate the request. */
+  #setForClient(rules: Rules, key: KeySpan, answers: ExpectedAnswers): ReplicaSet | undefined {
+    const set = this.#sets.setOf(rules, key);
+    if (set === undefined || this.#context.rebuild.isRebuilding(key)) return undefined;
+    return this.#forwarder.hasOpenWrite(key, answers) ? undefined : set;
+  }
+
+  #setForForwarded(key: KeySpan): ReplicaSet | undefined {
+    const { rebuild, view } = this.#context;
+    const rules = this.#sets.rulesOf(key.keyspace);
+    if (rules.keyspace.isLinearizable || view.isOverruled(key.keyspace)) return undefined;
+    const set = this.#sets.setOf(rules, key);
+    // A node that has just started would pass over live primaries, and rely on its old copy.
+    return set?.hasUnknownHolder || rebuild.isRebuilding(key) ? undefined : set;
+  }
+
+  #accept(route: 'local' | 'forwarded'): true {
+    this.counters.batched[route] += 1;
+    return this.#noteTraffic(this.#key);
+  }
+
+  /** The coordinator notes the traffic of a request that is declined. */
+  #decline(reason: UnbatchedReason): false {
+    this.counters.unbatched[reason] += 1;
+    return false;
+  }
+
+  #noteTraffic({ slot }: KeySpan): true {
+    this.#context.traffic.note(slot);
+    return true;
   }
 
   #locate(keyspace: KeyspaceNumber, { bytes, from, length }: ByteSpan): KeySpan {

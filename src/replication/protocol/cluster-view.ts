@@ -6,7 +6,7 @@ import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import type { Capability } from './capabilities.ts';
 import type { Keyspace } from './keyspace.ts';
-import type { Reply, Request, StoreRequest } from './messages.ts';
+import type { PassedRequest, Reply, Request } from './messages.ts';
 
 /** Index of a member in the member list of the topology. */
 export type MemberIndex = number;
@@ -73,6 +73,8 @@ export interface ClusterView {
   isSlow(member: MemberIndex): boolean;
   /** Whether the member has announced that it takes no writes. Writes prefer other members. */
   isDiskFull(member: MemberIndex): boolean;
+  /** Whether the member has announced that it is fetching slots. Batches prefer other members. */
+  isRebuilding(member: MemberIndex): boolean;
   /** The first primary that seems alive; undefined if none does. */
   leader(keyspace: Keyspace, slot: Slot): MemberIndex | undefined;
   nodeId(member: MemberIndex): NodeId;
@@ -222,7 +224,7 @@ export interface Question {
 
 /** A question that another member may pass on, because its request is idempotent. */
 export interface PassedQuestion extends Question {
-  readonly request: StoreRequest;
+  readonly request: PassedRequest;
 }
 
 export interface Asking {

@@ -167,6 +167,8 @@ const REQUESTS: Request[] = [
   { kind: 'keep-many', keyspace, items: Buffer.from('any items') },
   { kind: 'confirm-many', keyspace, items: Buffer.from('any items') },
   { kind: 'lead-many', keyspace, sentMs: 1_700_000_000_000, items: Buffer.from('any items') },
+  { kind: 'coordinate-many', keyspace, sentMs: 2 ** 45, items: Buffer.from('any items') },
+  { kind: 'store-hints', keyspace, target: 2 ** 21 - 1, items: Buffer.from('any items') },
   { kind: 'prepare', epoch: 8, ballot, birth: 2 ** 32 - 1 },
   { kind: 'accept', epoch: 8, ballot, birth: 0, value: Buffer.from('any topology') },
   { kind: 'read-birth' },
@@ -193,6 +195,13 @@ const REPLIES: Reply[] = [
   {
     kind: 'got',
     outcome: { kind: 'missing', context, receipt: { ...receipt, durability: 'fsync', token: 9 } },
+  },
+  {
+    kind: 'coordinated-many',
+    receipts: [receipt, { ...receipt, nodes: receipt.nodes.toReversed(), fallbacks: [] }],
+    results: Buffer.from('any results'),
+    corrected: [300, 2],
+    corrections: [undefined, { kind: 'indeterminate', needed: 2, got: 1 }],
   },
   { kind: 'reserved', nodes: [1, 2 ** 21 - 1] },
   { kind: 'copies', items: Buffer.from('any items'), next: undefined },

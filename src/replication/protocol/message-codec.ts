@@ -32,7 +32,18 @@ import {
   writeDecreeReply,
   writeDecreeRequest,
 } from './decree-messages.ts';
-import type { CopyPosition, KeyAt, Listing, OtherCopy, Reply, Request } from './messages.ts';
+import { readCoordinatedMany, writeCoordinatedMany } from './forwarded-items.ts';
+import type {
+  CopyPosition,
+  ItemsRequest,
+  KeyAt,
+  Listing,
+  OtherCopy,
+  Reply,
+  Request,
+  Sent,
+  Watermarks,
+} from './messages.ts';
 import {
   readGetOutcome,
   readLevel,
@@ -100,6 +111,8 @@ const REQUEST_KINDS = [
   'snapshot-digests',
   'list-changes',
   'digest-keys',
+  'coordinate-many',
+  'store-hints',
 ] as const satisfies readonly (Request['kind'] | undefined)[];
 
 const REPLY_KINDS = [
@@ -139,11 +152,19 @@ const REPLY_KINDS = [
   'purge-opened',
   'digest-list',
   'changed-keys',
+  'coordinated-many',
 ] as const satisfies readonly (Reply['kind'] | undefined)[];
 
 /** The numbers of the kinds that carry batches. */
 export const BATCH_REQUESTS = (
-  ['store-many', 'compare-many', 'keep-many', 'confirm-many', 'lead-many'] as const
+  [
+    'store-many',
+    'compare-many',
+    'keep-many',
+    'confirm-many',
+    'lead-many',
+    'coordinate-many',
+  ] as const
 ).map((kind) => REQUEST_KINDS.indexOf(kind));
 export const BATCH_REPLIES = (['stored-many', 'compared-many', 'kept-many'] as const).map((kind) =>
   REPLY_KINDS.indexOf(kind),
@@ -228,9 +249,9 @@ export function writeRequest(w: ByteWriter, request: Request): void {
     case 'keep-many':
     case 'confirm-many':
     case 'lead-many':
-      w.u8(request.keyspace);
-      if (request.kind === 'lead-many') w.varint(request.sentMs);
-      w.bytes(request.items);
+    case 'coordinate-many':
+    case 'store-hints':
+      writeItemsRequest(w, request);
       return;
     case 'prepare':
     case 'accept':
@@ -264,6 +285,16 @@ export function writeRequest(w: ByteWriter, request: Request): void {
       writeReservation(w, request);
       return;
   }
+}
+
+function writeItemsRequest(
+  w: ByteWriter,
+  request: ItemsRequest & Partial<Sent> & { readonly target?: number },
+): void {
+  w.u8(request.keyspace);
+  if (request.sentMs !== undefined) w.varint(request.sentMs);
+  if (request.target !== undefined) w.u32(request.target);
+  w.bytes(request.items);
 }
 
 function writeJointCopies(
@@ -346,7 +377,10 @@ export function readRequest(r: ByteReader): Request {
     case 'confirm-many':
       return { kind, keyspace: readKeyspace(r), items: r.bytes() };
     case 'lead-many':
+    case 'coordinate-many':
       return { kind, keyspace: readKeyspace(r), sentMs: r.varint(), items: r.bytes() };
+    case 'store-hints':
+      return { kind, keyspace: readKeyspace(r), target: r.u32(), items: r.bytes() };
     case 'prepare':
     case 'accept':
     case 'read-birth':
@@ -424,6 +458,9 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
     case 'led-many':
       writeOutcomes(w, reply.outcomes);
       return;
+    case 'coordinated-many':
+      writeCoordinatedMany(w, reply);
+      return;
     case 'listing':
       writeListing(w, reply);
       return;
@@ -443,14 +480,7 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
       writeDecreeReply(w, reply);
       return;
     case 'watermarks':
-      w.varint(reply.watermarks.length);
-      for (const { slot, watermark } of reply.watermarks) {
-        w.u16(slot);
-        writeVector(w, watermark);
-      }
-      writeVector(w, reply.whole);
-      w.varint(reply.rebuilding.length);
-      for (const slot of reply.rebuilding) w.u16(slot);
+      writeWatermarks(w, reply);
       return;
     case 'copies':
       w.bytes(reply.items);
@@ -519,6 +549,8 @@ export function readReply(r: ByteReader): Reply {
       return { kind, outcome: readWriteOutcome(r) };
     case 'led-many':
       return { kind, outcomes: readOutcomes(r) };
+    case 'coordinated-many':
+      return readCoordinatedMany(r);
     case 'listing':
       return readListing(r);
     case 'count':
@@ -564,6 +596,17 @@ export function readReply(r: ByteReader): Reply {
     case 'refused':
       return { kind, code: oneOf(ERROR_CODES, r.u8(), 'error'), why: r.text(), fix: r.text() };
   }
+}
+
+function writeWatermarks(w: ByteWriter, reply: Watermarks): void {
+  w.varint(reply.watermarks.length);
+  for (const { slot, watermark } of reply.watermarks) {
+    w.u16(slot);
+    writeVector(w, watermark);
+  }
+  writeVector(w, reply.whole);
+  w.varint(reply.rebuilding.length);
+  for (const slot of reply.rebuilding) w.u16(slot);
 }
 
 export function writeOthers(w: ByteWriter, others: readonly OtherCopy[]): void {

@@ -1,7 +1,7 @@
 // The messages between nodes that concern data: requests and their replies. message-codec.ts
 // defines their encoding. A message may be lost, late or duplicated, so every request is idempotent
-// except `coordinate-write`, `coordinate-together` and `lead-many`, which are never sent twice and
-// are executed at most once.
+// except `coordinate-write`, `coordinate-many`, `coordinate-together` and `lead-many`, which are
+// never sent twice and are executed at most once.
 
 import type { ErrorCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -52,7 +52,7 @@ export type Request =
    * Merge all of these objects into your copies. Only nodes that take batches know this request and
    * the next one. Reply: `stored-many`, when all of them are durable.
    */
-  | (ItemsRequest & { readonly kind: 'store-many' })
+  | StoreManyRequest
   /** Tell which of these versions differ from those of your copies. Reply: `compared-many`. */
   | (ItemsRequest & { readonly kind: 'compare-many' })
   /** Read your version of a key, without its values. Reply: `version`. */
@@ -115,8 +115,11 @@ export type Request =
    * with each key (term-messages.ts). Reply: `compared-many`.
    */
   | (ItemsRequest & { readonly kind: 'confirm-many' })
-  /** Carry out these plain requests, whose slots you lead (forward-batch.ts). Reply: `led-many`. */
+  /** Carry out these plain requests, whose slots you lead (lead-batch.ts). Reply: `led-many`. */
   | (ItemsRequest & Sent & { readonly kind: 'lead-many' })
+  /** Coordinate these plain requests (forwarded-items.ts). Reply: `coordinated-many`. */
+  | (ItemsRequest & Sent & { readonly kind: 'coordinate-many' })
+  | HintsRequest
   | ReservationRequest
   | UsageRequest
   | TermRequest;
@@ -160,6 +163,29 @@ export interface JointCopy {
 export interface ItemsRequest {
   readonly keyspace: KeyspaceNumber;
   readonly items: Buffer;
+}
+
+export interface StoreManyRequest extends ItemsRequest {
+  readonly kind: 'store-many';
+}
+
+/** A request that a delegate may pass on to the other replicas of its data center. */
+export type PassedRequest = StoreRequest | StoreManyRequest;
+
+/** Stores these objects, each with a hint for the node numbered `target`. Reply: `stored-many`. */
+export interface HintsRequest extends ItemsRequest {
+  readonly kind: 'store-hints';
+  readonly target: number;
+}
+
+/** The results of a `coordinate-many`; forwarded-items.ts describes them. */
+export interface CoordinatedMany {
+  readonly kind: 'coordinated-many';
+  readonly receipts: readonly Receipt[];
+  readonly results: Buffer;
+  /** Indexes of the results that do not hold, and their outcomes; undefined: not executed. */
+  readonly corrected: readonly number[];
+  readonly corrections: readonly (GetOutcome | RemoteWriteOutcome | undefined)[];
 }
 
 export interface HintRequest extends KeyAt {
@@ -324,6 +350,7 @@ export type Reply =
       readonly kind: 'led-many';
       readonly outcomes: readonly (GetOutcome | RemoteWriteOutcome | undefined)[];
     }
+  | CoordinatedMany
   | { readonly kind: 'wrote'; readonly outcome: RemoteWriteOutcome }
   | Listing
   | { readonly kind: 'count'; readonly count: number }

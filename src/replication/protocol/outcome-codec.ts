@@ -14,10 +14,10 @@ const GET_OUTCOMES = ['found', 'missing', 'no-answer'] as const;
 const WRITE_OUTCOMES = ['ok', 'condition-failed', 'not-applied', 'indeterminate'] as const;
 const WHYS = [undefined, 'isBehind', 'isRebuilding'] as const;
 const MERGE_REPORTS = [undefined, 'merged', 'unmerged'] as const;
-const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
+export const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
 /** In the place of `fsync`: a token follows, as linearizable keyspaces have it. */
 const WITH_TOKEN = 2;
-const NODE_ID_BYTES = 20;
+export const NODE_ID_BYTES = 20;
 
 export function writeGetOutcome(w: ByteWriter, outcome: GetOutcome): void {
   w.u8(GET_OUTCOMES.indexOf(outcome.kind));
@@ -125,7 +125,7 @@ function writeValue(w: ByteWriter, live: LiveValue): void {
   w.bytes(live.value);
 }
 
-function readValue(r: ByteReader): LiveValue {
+export function readValue(r: ByteReader): LiveValue {
   return { expiresAt: r.varint(), dot: readDot(r), time: r.varint(), value: r.bytes() };
 }
 

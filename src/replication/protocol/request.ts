@@ -205,9 +205,14 @@ export class PlainValue extends ByteSpan {
 
 /**
  * The answers to the plain requests of one client, in order. An answer is known at once from the
- * local copy, and holds when the other replicas have confirmed it.
+ * local copy, and holds when the other replicas have confirmed it. The expected answer to a request
+ * that is forwarded is a placeholder, which is always corrected.
  */
 export interface ExpectedAnswers {
+  /** False if the client must be redirected to a primary of the key instead. */
+  readonly mayForward: boolean;
+  /** Whether the requests come from another node, which counts them in its metrics. */
+  readonly isForwarded: boolean;
   /** A longer value must be read with a GetRequest. */
   readonly valueBytesMax: number;
   /**

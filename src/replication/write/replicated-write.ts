@@ -150,17 +150,10 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
     return false;
   }
 
-  /** Asks local primaries directly, and those of each other data center through one of them. */
   #askOthers(question: PassedQuestion): void {
     const { peers, view } = this.#context;
-    const others = this.#others;
-    if (areLocal(view, others)) {
-      peers.ask(others, question);
-      return;
-    }
-    const [near = [], ...far] = byDataCenter(view, others);
-    if (near.length > 0) peers.ask(near, question);
-    for (const there of far) peers.askThrough(there, question);
+    if (areLocal(view, this.#others)) peers.ask(this.#others, question);
+    else askAcrossDataCenters(this.#context, this.#others, question);
   }
 
   giveUp(): void {
@@ -246,9 +239,7 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
 
   #awaitPrimaries(): void {
     const { clock } = this.#context;
-    // A second attempt (Coordinator.#putOnTop) must have time as well.
-    const halfMs = Math.max(0, this.deadlineMs - clock.monotonicMs()) / 2;
-    this.#impatience ??= clock.after(Math.min(PRIMARIES_MS, halfMs), () => this.#succeed());
+    this.#impatience ??= awaitPrimaries(clock, this.deadlineMs, () => this.#succeed());
   }
 
   #succeed(): void {
@@ -282,6 +273,24 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
       if (!(error instanceof KvorumError)) throw error;
     }
   }
+}
+
+/** Asks local members directly, and those of each other data center through one of them. */
+export function askAcrossDataCenters(
+  { peers, view }: ReplicationContext,
+  members: readonly MemberIndex[],
+  question: PassedQuestion,
+): void {
+  const [near = [], ...far] = byDataCenter(view, members);
+  if (near.length > 0) peers.ask(near, question);
+  for (const there of far) peers.askThrough(there, question);
+}
+
+/** Calls `succeed` when a write whose quorum needs fallbacks has waited enough for primaries. */
+export function awaitPrimaries(clock: Clock, deadlineMs: number, succeed: () => void): Timer {
+  // A second attempt (Coordinator.#putOnTop) must have time as well.
+  const halfMs = Math.max(0, deadlineMs - clock.monotonicMs()) / 2;
+  return clock.after(Math.min(PRIMARIES_MS, halfMs), succeed);
 }
 
 function isMoving(view: ClusterView, { keyspace, at }: WriteTerms): boolean {

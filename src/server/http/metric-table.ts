@@ -193,6 +193,16 @@ const NODE_ROWS: readonly MetricRow[] = [
     (_, node) => (node === undefined ? [] : labelled('class', node.admission.refused)),
   ),
   counter(
+    'kvorum_batched_requests_total',
+    'Plain reads and writes that joined a batch of this node, or were forwarded in a batch.',
+    (_, node) => (node === undefined ? [] : labelled('route', node.fastPath.batched)),
+  ),
+  counter(
+    'kvorum_unbatched_requests_total',
+    'Plain reads and writes that a batch declined or gave up, and that ran alone.',
+    (_, node) => (node === undefined ? [] : labelled('reason', node.fastPath.unbatched)),
+  ),
+  counter(
     'kvorum_read_hedges_total',
     'Reads of which one more replica was asked, was not for want of budget, or decided; probes.',
     (_, node) =>

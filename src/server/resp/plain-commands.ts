@@ -12,7 +12,7 @@
 // merges the replies of both paths. A request is taken only if no unfinished command there has its
 // key, so a slow command delays neither the requests before it nor those after it.
 //
-// The store takes only keys of which this node is a primary, so none of them needs a MOVED.
+// The store declines a key of which this node is no primary if the client may need a MOVED.
 
 import { ByteSpan } from '../../base/bytes.ts';
 import type { Clock, Log } from '../../host/host.ts';
@@ -112,6 +112,7 @@ interface TimedCall {
 }
 
 export class PlainCommands implements ExpectedAnswers, FastPathReplies {
+  readonly isForwarded = false;
   readonly #parts: PlainCommandsParts;
   readonly #bytesMax: number;
   /** The encoded replies that are expected. */
@@ -202,6 +203,13 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     }
     parser.skipPlain();
     return 'taken';
+  }
+
+  /** False if maybeMoved() of run-command.ts might redirect the client. */
+  get mayForward(): boolean {
+    const { server, session } = this.#parts;
+    if (server.redirect === 'forward' || session.isVisit) return true;
+    return server.redirect !== 'moved' && !session.isClusterAware && !session.habit.mayBeOutdated;
   }
 
   get valueBytesMax(): number {

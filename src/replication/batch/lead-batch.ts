@@ -5,14 +5,13 @@
 //
 //   item  key │ nothing for a get │ f64 expiry, value for a put
 
-import { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { Actor } from '../../causality/dot.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../context.ts';
 import type { Coordinator } from '../coordinator.ts';
+import { GRACE_MS } from '../forwarder.ts';
 import { BatchItems, ItemReader } from '../protocol/batch-items.ts';
 import type { Answer, MemberIndex, Question } from '../protocol/cluster-view.ts';
 import type { ItemsRequest, RemoteWriteOutcome, Reply, Request } from '../protocol/messages.ts';
@@ -22,30 +21,21 @@ import type {
   PlainRequests,
   PlainValue,
   WriteOutcome,
-  WriteReceipt,
 } from '../protocol/request.ts';
 import { BatchedRequests } from './batched-requests.ts';
 import { nameOf } from './open-puts.ts';
+import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
 import type { BatchMeter } from './put-batch.ts';
 
 /** A read without an answer is sent again after this time, in milliseconds. */
 const READ_MS = 1_000;
-/** Added to the time limit of the leader, in milliseconds, for the way of its answer. */
-const GRACE_MS = 200;
 const EXPIRY_BYTES = 8;
 /** The leader leaves out values that would make its answer longer than this. */
 const ANSWER_BYTES_MAX = 1024 * 1024;
 
-/** What is expected until the leader has said what it is. */
-const NO_DOT = { actor: 0 as Actor, counter: 0 };
-const NO_CONTEXT = new ByteSpan();
-NO_CONTEXT.pointAt(Buffer.from([0]));
 const SETTLED = Promise.resolve();
-const NO_RECEIPT: WriteReceipt = {
-  ...{ nodes: [], fallbacks: [], durability: 'fsync', epoch: 0, settled: SETTLED },
-};
 
-export interface ForwardParts {
+export interface LeadParts {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly gets: BatchMeter<GetOutcome['kind']>;
@@ -54,7 +44,7 @@ export interface ForwardParts {
   readonly openPuts: Set<string>;
 }
 
-export interface ForwardTerms {
+export interface LeadTerms {
   readonly keyspace: KeyspaceNumber;
   readonly leader: MemberIndex;
   /** See Sent. */
@@ -72,19 +62,19 @@ interface Forwarded {
   isOpen: boolean;
 }
 
-export class ForwardBatch implements Question {
+export class LeadBatch implements Question {
   readonly items = BatchItems.take();
   readonly slowAfterMs = READ_MS;
   /** What a client does not find when it was told that nobody knows must never happen. */
   readonly isPatient = true;
   readonly budgetMs: number;
   request: Request;
-  readonly #parts: ForwardParts;
-  readonly #terms: ForwardTerms;
+  readonly #parts: LeadParts;
+  readonly #terms: LeadTerms;
   readonly #startMs: number;
   readonly #requests: Forwarded[] = [];
 
-  constructor(parts: ForwardParts, terms: ForwardTerms) {
+  constructor(parts: LeadParts, terms: LeadTerms) {
     const { clock, requestMs } = parts.context;
     this.#parts = parts;
     this.#terms = terms;

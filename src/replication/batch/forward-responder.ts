@@ -1,0 +1,207 @@
+// Coordinates a batch of plain requests that another node has forwarded (forwarded-batch.ts). They
+// join the batches of this node's own clients. The reply leaves when every result is final.
+//
+// A request that the fast path declines is reported as not executed, and its sender repeats it
+// alone. So are all later requests of its slot if it is a put, because they must not overtake it.
+
+import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
+import type { Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import type { Dot } from '../../causality/dot.ts';
+import { type VersionVector, writeVector } from '../../causality/version-vector.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { Admission } from '../admission.ts';
+import { ItemReader } from '../protocol/batch-items.ts';
+import { RESULTS, readOperation, readPutItem } from '../protocol/forwarded-items.ts';
+import { writeDot } from '../protocol/message-codec.ts';
+import type { CoordinatedMany, ItemsRequest } from '../protocol/messages.ts';
+import {
+  type ExpectedAnswers,
+  type Failure,
+  type FoundCopy,
+  type GetOutcome,
+  PlainValue,
+  type Receipt,
+  type WriteOutcome,
+} from '../protocol/request.ts';
+
+/** As PlainRequests, for keys that this node coordinates. It never forwards a request. */
+export interface LocalRequests {
+  get(key: KeySpan, answers: ExpectedAnswers): boolean;
+  put(key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean;
+}
+
+/** Reads of values that would make the reply longer than this are not executed. */
+const REPLY_BYTES_MAX = 1024 * 1024;
+/** Small enough for the buffer pool of Node.js. */
+const FIRST_BYTES = 2048;
+
+/** The value of the current put. No request keeps it. */
+const putValue = new PlainValue();
+
+/** Throws BAD_BYTES or OVERLOADED before it executes any request. */
+export function coordinateMany(
+  local: LocalRequests,
+  admission: Admission,
+  request: ItemsRequest,
+): MaybePromise<CoordinatedMany> {
+  const bytes = countWrittenBytes(request);
+  // The requests cannot wait, so they are admitted together. Each then takes a permit of its own.
+  admission.enter(bytes > 0 ? 'write' : 'read', bytes);
+  admission.leave(bytes);
+  return executeAll(local, request);
+}
+
+function executeAll(
+  local: LocalRequests,
+  { keyspace, items }: ItemsRequest,
+): MaybePromise<CoordinatedMany> {
+  const results = new ForwardedResults();
+  const reader = new ItemReader(keyspace, items);
+  let blocked: Set<Slot> | undefined;
+  while (reader.next()) {
+    const { key, value } = reader;
+    const operation = readOperation(value);
+    if (operation !== undefined && !blocked?.has(key.slot)) {
+      const isTaken = execute(local, operation, reader, results);
+      if (isTaken) continue;
+    }
+    results.addNotExecuted();
+    if (operation !== 'get') (blocked ??= new Set()).add(key.slot);
+  }
+  return results.whenFinal();
+}
+
+/** Throws BAD_BYTES. */
+function countWrittenBytes({ keyspace, items }: ItemsRequest): number {
+  const reader = new ItemReader(keyspace, items);
+  let bytes = 0;
+  while (reader.next()) if (readOperation(reader.value) !== 'get') bytes += reader.value.length;
+  return bytes;
+}
+
+function execute(
+  local: LocalRequests,
+  operation: 'get' | 'put',
+  { key, value }: ItemReader,
+  results: ForwardedResults,
+): boolean {
+  const before = results.count;
+  try {
+    if (operation === 'get') return local.get(key, results);
+    return local.put(key, readPutItem(value, putValue), results);
+  } catch (error) {
+    if (results.count !== before) throw error;
+    // The disk may be full, for example. The sender repeats the request and gets the reason.
+    return false;
+  }
+}
+
+/** Collects the results of one forwarded batch. An answer has the index of its item. */
+class ForwardedResults implements ExpectedAnswers {
+  readonly mayForward = false;
+  readonly isForwarded = true;
+  count = 0;
+  readonly #results = new ByteWriter(FIRST_BYTES);
+  readonly #receipts: Receipt[] = [];
+  /** Whether the request is a write, by index. */
+  readonly #isWrite: boolean[] = [];
+  readonly #corrected: number[] = [];
+  readonly #corrections: (GetOutcome | WriteOutcome | undefined)[] = [];
+  #correctedBytes = 0;
+  #open = 0;
+  #resolve: ((reply: CoordinatedMany) => void) | undefined;
+
+  get valueBytesMax(): number {
+    return REPLY_BYTES_MAX - this.#results.length - this.#correctedBytes;
+  }
+
+  addNotExecuted(): void {
+    this.#results.u8(RESULTS.notExecuted);
+    this.#isWrite[this.count++] = false;
+  }
+
+  expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number {
+    const w = this.#results;
+    const number = this.#begin(RESULTS.found, receipt, found.context, isFinal);
+    w.varint(found.expiresAt);
+    writeDot(w, found.dot);
+    w.varint(found.time);
+    w.varint(found.value.length);
+    appendSpan(w, found.value);
+    return number;
+  }
+
+  expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number {
+    return this.#begin(RESULTS.missing, receipt, context, isFinal);
+  }
+
+  expectWritten(receipt: Receipt, dot: Dot, context: ByteSpan): number {
+    const number = this.#begin(RESULTS.written, receipt, context, false);
+    writeDot(this.#results, dot);
+    return number;
+  }
+
+  confirm(): void {
+    this.#open -= 1;
+    if (this.#open === 0) this.#resolve?.(this.#reply());
+  }
+
+  correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void {
+    this.#corrected.push(answer);
+    this.#corrections.push(this.#correctionOf(answer, outcome));
+    this.confirm();
+  }
+
+  /** Call this after the last request. */
+  whenFinal(): MaybePromise<CoordinatedMany> {
+    if (this.#open === 0) return this.#reply();
+    return new Promise((resolve) => {
+      this.#resolve = resolve;
+    });
+  }
+
+  #correctionOf(answer: number, outcome: GetOutcome | WriteOutcome | Failure) {
+    if (outcome.kind === 'failed') {
+      // The write is in the local log already, so it must not be repeated.
+      const unknown = { kind: 'indeterminate', got: 0, needed: 1 } as const;
+      return this.#isWrite[answer] ? unknown : undefined;
+    }
+    if (outcome.kind !== 'found') return outcome;
+    const bytes = outcome.values.reduce((sum, { value }) => sum + value.length, 0);
+    if (bytes > this.valueBytesMax) return undefined;
+    this.#correctedBytes += bytes;
+    return outcome;
+  }
+
+  #begin(
+    result: number,
+    receipt: Receipt,
+    context: VersionVector | ByteSpan,
+    isFinal: boolean,
+  ): number {
+    const w = this.#results;
+    const known = this.#receipts.indexOf(receipt);
+    w.u8(result);
+    w.varint(known < 0 ? this.#receipts.push(receipt) - 1 : known);
+    if (context instanceof ByteSpan) appendSpan(w, context);
+    else writeVector(w, context);
+    if (!isFinal) this.#open += 1;
+    this.#isWrite[this.count] = result === RESULTS.written;
+    return this.count++;
+  }
+
+  #reply(): CoordinatedMany {
+    return {
+      kind: 'coordinated-many',
+      receipts: this.#receipts,
+      results: this.#results.view(),
+      corrected: this.#corrected,
+      corrections: this.#corrections,
+    };
+  }
+}
+
+function appendSpan(w: ByteWriter, span: ByteSpan): void {
+  w.advanceTo(span.copyTo(w.reserve(span.length), w.length));
+}

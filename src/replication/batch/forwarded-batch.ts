@@ -1,0 +1,282 @@
+// Plain requests that travel in one message to a primary of their keys, which coordinates them
+// (forward-responder.ts).
+//
+// A request that was certainly not executed is repeated alone, through the coordinator of this
+// node. A put that may have arrived is never repeated, because a second coordinator would give it a
+// second dot: its outcome is indeterminate. A batch of reads is hedged like a single read, with
+// batches to other primaries, and the first answer to each read counts.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import { GRACE_MS } from '../forwarder.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../protocol/batch-items.ts';
+import type { Answer, MemberIndex, Question } from '../protocol/cluster-view.ts';
+import { decodeOutcomes, readPutItem } from '../protocol/forwarded-items.ts';
+import type { Request } from '../protocol/messages.ts';
+import { noProgress } from '../protocol/quorum-requirement.ts';
+import {
+  type ExpectedAnswers,
+  type Failure,
+  type GetOutcome,
+  PlainValue,
+  type WriteOutcome,
+} from '../protocol/request.ts';
+import type { PendingRead } from '../read/hedger.ts';
+import type { BatchDependencies } from './batch-dependencies.ts';
+import type { Rules } from './replica-sets.ts';
+
+type Outcome = GetOutcome | WriteOutcome | Failure;
+
+/** A request of a client. A read may be in several batches. */
+export interface ForwardedRequest {
+  readonly answers: ExpectedAnswers;
+  /** Its number in `answers`. */
+  readonly answer: number;
+  readonly isWrite: boolean;
+  /** Length of the value of a put. */
+  readonly bytes: number;
+  /** Identifies the client and the slot, if the request keeps its order (plain-forwarder.ts). */
+  readonly lane: number | undefined;
+  /** When the first batch of the request began, by the monotonic clock. */
+  readonly startMs: number;
+  /** `hedged`: a second batch has it. `alone`: the coordinator of this node repeats it. */
+  state: 'batched' | 'hedged' | 'alone' | 'ended';
+}
+
+export interface ForwardedBatchOptions {
+  readonly rules: Rules;
+  readonly member: MemberIndex;
+  /** Whether it has only reads that need not follow a write. */
+  readonly isReadOnly: boolean;
+  /** Adds a read to a batch for another primary than `member`. Returns false if there is none. */
+  reroute(batch: ForwardedBatch, request: ForwardedRequest, key: KeySpan): boolean;
+  /** Called for a batch that is not read-only when all its requests have ended. */
+  onOver(batch: ForwardedBatch): void;
+}
+
+export class ForwardedBatch implements Question, PendingRead {
+  readonly items = BatchItems.take();
+  readonly requests: ForwardedRequest[] = [];
+  readonly options: ForwardedBatchOptions;
+  readonly startMs: number;
+  request: Request;
+  budgetMs = 0;
+  slowAfterMs: number | undefined;
+  lateAtMs = 0;
+  /** Requests that must follow those of this batch. It is sent when they have all ended. */
+  successor: ForwardedBatch | undefined;
+  isSent = false;
+  /** Whether the member has answered or is lost. */
+  isOver = false;
+  readonly #dependencies: BatchDependencies;
+  readonly #epoch: number;
+  #sentMs = 0;
+  #wasHedged = false;
+
+  constructor(dependencies: BatchDependencies, options: ForwardedBatchOptions) {
+    this.#dependencies = dependencies;
+    this.options = options;
+    this.startMs = dependencies.context.clock.monotonicMs();
+    this.#epoch = dependencies.context.view.epoch;
+    this.request = this.#createRequest(0);
+  }
+
+  get hasRoom(): boolean {
+    // Requests of two topologies are metered apart: see Admission.countEarlier().
+    const isCurrent = this.#epoch === this.#dependencies.context.view.epoch;
+    return !this.isSent && isCurrent && this.items.length < BATCH_BYTES_MAX;
+  }
+
+  /** Called once. */
+  send(): void {
+    const { context, coordinator } = this.#dependencies;
+    const { isReadOnly, member } = this.options;
+    const nowMs = context.clock.monotonicMs();
+    const sentMs = coordinator.leaderClocks.at(member, this.startMs);
+    this.isSent = true;
+    this.#sentMs = nowMs;
+    if (sentMs === undefined || nowMs - this.startMs >= context.requestMs) {
+      queueMicrotask(() => this.onAnswer(member, { kind: 'lost', wasSent: false }));
+      return;
+    }
+    this.request = this.#createRequest(sentMs);
+    this.budgetMs = this.startMs + context.requestMs + GRACE_MS - nowMs;
+    if (isReadOnly) {
+      const hedger = coordinator.forwardHedger;
+      this.slowAfterMs = hedger.slowAfterMs(member);
+      this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
+      hedger.times.asked(member, nowMs);
+      hedger.watch(member, this);
+    }
+    context.peers.ask([member], this);
+  }
+
+  onAnswer(member: MemberIndex, answer: Answer): void {
+    const { coordinator } = this.#dependencies;
+    this.isOver = true;
+    // The member has restarted, or the batch came too late.
+    if (answer.kind === 'clock') coordinator.leaderClocks.forget(member);
+    if (this.options.isReadOnly) this.#measure(answer);
+    const outcomes = this.#outcomesIn(answer);
+    const unfinished = outcomes === undefined ? this.requests.length : this.#endAll(outcomes);
+    if (unfinished === 0) this.#finish();
+    else if (this.options.isReadOnly) {
+      this.#repeatReads(outcomes === undefined ? 'elsewhere' : 'alone');
+      this.#finish();
+    } else this.#repeatInOrder(outcomes === undefined && mayBeExecuted(answer));
+  }
+
+  onSlow(): void {
+    if (!this.isOver) this.#repeatReads('elsewhere');
+  }
+
+  hedge(): boolean {
+    this.#wasHedged = true;
+    this.#repeatReads('hedge');
+    return true;
+  }
+
+  #createRequest(sentMs: number): Request {
+    const keyspace = this.options.rules.keyspace.number;
+    return { kind: 'coordinate-many', keyspace, sentMs, items: this.items.view() };
+  }
+
+  #measure(answer: Answer): void {
+    const { context, coordinator } = this.#dependencies;
+    const { times } = coordinator.forwardHedger;
+    const { member } = this.options;
+    if (answer.kind === 'lost') times.lost(member);
+    else times.answered(member, context.clock.monotonicMs() - this.#sentMs, this.#wasHedged);
+  }
+
+  /** Undefined unless the answer has an outcome, or its absence, for each request. */
+  #outcomesIn(answer: Answer): readonly (GetOutcome | WriteOutcome | undefined)[] | undefined {
+    if (answer.kind !== 'coordinated-many') return undefined;
+    try {
+      const outcomes = decodeOutcomes(answer);
+      return outcomes.length === this.requests.length ? outcomes : undefined;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      return undefined;
+    }
+  }
+
+  /** Ends the requests that have a final outcome. Returns the number of the others. */
+  #endAll(outcomes: readonly (GetOutcome | WriteOutcome | undefined)[]): number {
+    const { requests } = this;
+    let unfinished = 0;
+    // Requests with the usual outcomes are metered together.
+    const run = { found: 0, missing: 0, ok: 0, bytes: 0 };
+    for (let index = 0; index < requests.length; index++) {
+      const request = requests[index] as ForwardedRequest;
+      const outcome = outcomes[index];
+      if (request.state === 'ended') continue;
+      if (outcome === undefined || outcome.kind === 'no-answer' || outcome.kind === 'not-applied') {
+        unfinished += 1;
+        continue;
+      }
+      const { kind } = outcome;
+      const isUsual = kind === 'found' || kind === 'missing' || kind === 'ok';
+      if (!isUsual || request.startMs !== this.startMs) {
+        this.#end(request, outcome);
+        continue;
+      }
+      run[kind] += 1;
+      run.bytes += request.bytes;
+      request.state = 'ended';
+      request.answers.correct(request.answer, outcome);
+    }
+    const { gets, puts } = this.#dependencies.meters;
+    gets.end('found', run.found, 0, this.startMs);
+    gets.end('missing', run.missing, 0, this.startMs);
+    puts.end('ok', run.ok, run.bytes, this.startMs);
+    return unfinished;
+  }
+
+  #end(request: ForwardedRequest, outcome: Outcome): void {
+    if (request.state === 'ended') return;
+    const { gets, puts } = this.#dependencies.meters;
+    const { answer, answers, bytes, startMs } = request;
+    const kind = outcome.kind === 'failed' ? 'error' : outcome.kind;
+    request.state = 'ended';
+    if (request.isWrite) puts.end(kind as WriteOutcome['kind'], 1, bytes, startMs);
+    else gets.end(kind as GetOutcome['kind'], 1, 0, startMs);
+    answers.correct(answer, outcome);
+  }
+
+  /**
+   * Repeats the open reads. `elsewhere`: in a batch to another primary, or alone if a read has been
+   * in two batches. `hedge`: the same, but such a read keeps waiting.
+   */
+  #repeatReads(how: 'hedge' | 'elsewhere' | 'alone'): void {
+    const reader = this.#read();
+    while (reader.next()) {
+      const request = this.requests[reader.index] as ForwardedRequest;
+      const { state } = request;
+      if (state === 'ended' || state === 'alone') continue;
+      const mayReroute = state === 'batched' && how !== 'alone';
+      if (mayReroute && this.options.reroute(this, request, reader.key)) request.state = 'hedged';
+      else if (how !== 'hedge') this.#prepareRepeat(request, reader)();
+    }
+  }
+
+  /** Repeats the open requests alone, those of each lane one after the other. */
+  async #repeatInOrder(mayBeExecuted: boolean): Promise<void> {
+    const lanes = new Map<number | undefined, Promise<void>>();
+    const reader = this.#read();
+    while (reader.next()) {
+      const request = this.requests[reader.index] as ForwardedRequest;
+      if (request.state === 'ended') continue;
+      if (request.isWrite && mayBeExecuted) {
+        this.#end(request, { kind: 'indeterminate', ...this.#noProgress() });
+        continue;
+      }
+      const repeat = this.#prepareRepeat(request, reader);
+      lanes.set(request.lane, lanes.get(request.lane)?.then(repeat) ?? repeat());
+    }
+    await Promise.all(lanes.values());
+    this.#finish();
+  }
+
+  /** Copies the current item, and returns a function that repeats it alone and never rejects. */
+  #prepareRepeat(request: ForwardedRequest, item: ItemReader): () => Promise<void> {
+    const { context, coordinator, counters } = this.#dependencies;
+    const keyed = { keyspace: item.key.keyspace, key: Buffer.from(item.key.view()) };
+    const put = request.isWrite ? readPutItem(item.value, new PlainValue()) : undefined;
+    const change = put && { value: Buffer.from(put.view()), expiresAt: put.expiresAt };
+    const endMs = request.startMs + context.requestMs;
+    request.state = 'alone';
+    counters.unbatched.forwarding += 1;
+    const run = async (): Promise<Outcome> => {
+      if (change === undefined) return coordinator.get(keyed, endMs);
+      if (context.clock.monotonicMs() >= endMs)
+        return { kind: 'not-applied', ...this.#noProgress() };
+      return coordinator.write({ ...keyed, change: { kind: 'put', ...change } }, endMs);
+    };
+    return async () => {
+      this.#end(request, await run().catch((error): Failure => ({ kind: 'failed', error })));
+    };
+  }
+
+  #noProgress() {
+    return noProgress(this.options.rules.w ?? []);
+  }
+
+  #read(): ItemReader {
+    return new ItemReader(this.options.rules.keyspace.number, this.items.view());
+  }
+
+  #finish(): void {
+    this.items.release();
+    if (!this.options.isReadOnly) this.options.onOver(this);
+  }
+}
+
+/** Whether the member may have executed the requests of a batch that got no outcomes. */
+function mayBeExecuted(answer: Answer): boolean {
+  if (answer.kind === 'lost') return answer.wasSent;
+  // These refusals come before the first request is executed.
+  if (answer.kind === 'refused')
+    return !['NOT_ENOUGH_REPLICAS', 'OVERLOADED'].includes(answer.code);
+  return answer.kind !== 'clock';
+}

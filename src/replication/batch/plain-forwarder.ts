@@ -1,0 +1,199 @@
+// Forwards plain requests for keys that this node cannot coordinate. In each tick, a primary gets
+// at most one batch of reads and one of writes, so that reads do not wait for a sync.
+//
+// Messages may be lost, and their requests repeated, so two batches have no order. The requests of
+// one client for one slot form a lane. While a lane has an open write, its later requests join the
+// batch of that write if it has not left yet, and otherwise the successor of that batch:
+//
+//   SET a 1 │ GET a ──► batch ─────────── all requests have ended ──┐
+//                  SET a 2 │ GET a ──► successor                    └──► sent
+//
+// A write behind an open read of the same key is the caller's concern (turn-batches.ts).
+
+import { ByteSpan } from '../../base/bytes.ts';
+import { SLOT_COUNT } from '../../base/ids.ts';
+import type { Actor } from '../../causality/dot.ts';
+import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { MemberIndex } from '../protocol/cluster-view.ts';
+import { addGetItem, addPutItem } from '../protocol/forwarded-items.ts';
+import type { ExpectedAnswers, PlainValue, WriteReceipt } from '../protocol/request.ts';
+import type { BatchDependencies } from './batch-dependencies.ts';
+import { ForwardRoutes } from './forward-routes.ts';
+import { ForwardedBatch, type ForwardedRequest } from './forwarded-batch.ts';
+import type { Rules } from './replica-sets.ts';
+
+/** Clients are numbered modulo this, so that a lane is a small integer. Lanes may be shared. */
+const CLIENT_NUMBERS = 2 ** 16;
+
+/** Placeholders for the expected answer. The outcome always replaces them. */
+export const NO_DOT = { actor: 0 as Actor, counter: 0 };
+export const NO_CONTEXT = new ByteSpan();
+NO_CONTEXT.pointAt(Buffer.from([0]));
+export const NO_RECEIPT: WriteReceipt = {
+  ...{ nodes: [], fallbacks: [], durability: 'fsync', epoch: 0, settled: Promise.resolve() },
+};
+
+/** The forwarded requests of one keyspace. */
+interface KeyspaceState {
+  /** The last batch of each lane with an open write. */
+  readonly lanes: Map<number, ForwardedBatch>;
+  /** The latest batches, by member. */
+  readonly reads: (ForwardedBatch | undefined)[];
+  readonly writes: (ForwardedBatch | undefined)[];
+}
+
+export class PlainForwarder {
+  readonly #dependencies: BatchDependencies;
+  readonly #routes: ForwardRoutes;
+  readonly #keyspaces: (KeyspaceState | undefined)[] = [];
+  /** Batches to be sent at the end of this tick. */
+  #filling: ForwardedBatch[] = [];
+  readonly #clientNumbers = new WeakMap<ExpectedAnswers, number>();
+  #clientCount = 0;
+
+  constructor(dependencies: BatchDependencies) {
+    this.#dependencies = dependencies;
+    this.#routes = new ForwardRoutes(dependencies);
+  }
+
+  /** Whether a request must follow a forwarded write of its client, and so cannot run locally. */
+  hasOpenWrite(key: KeySpan, answers: ExpectedAnswers): boolean {
+    const lanes = this.#keyspaces[key.keyspace]?.lanes;
+    if (lanes === undefined || lanes.size === 0 || answers.isForwarded) return false;
+    return lanes.has(this.#laneOf(key, answers));
+  }
+
+  /** As PlainRequests.get(). */
+  get(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+    const { lanes } = this.#stateOf(rules);
+    const lane = lanes.size === 0 ? undefined : this.#laneOf(key, answers);
+    const last = lane === undefined ? undefined : lanes.get(lane);
+    const batch =
+      last === undefined ? this.#route(rules, key, false) : this.#follow(rules, key, last);
+    if (batch === undefined) return false;
+    addGetItem(batch.items, key);
+    this.#dependencies.meters.gets.begin(0);
+    const request: ForwardedRequest = {
+      answers,
+      answer: answers.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false),
+      isWrite: false,
+      bytes: 0,
+      lane,
+      startMs: batch.startMs,
+      state: 'batched',
+    };
+    batch.requests.push(request);
+    if (last === undefined) this.#maybeProbe(rules, key, request);
+    return true;
+  }
+
+  /** As PlainRequests.put(). */
+  put(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
+    const { lanes } = this.#stateOf(rules);
+    const lane = this.#laneOf(key, answers);
+    const last = lanes.get(lane);
+    const batch =
+      last === undefined ? this.#route(rules, key, true) : this.#follow(rules, key, last);
+    if (batch === undefined) return false;
+    lanes.set(lane, batch);
+    addPutItem(batch.items, key, value);
+    this.#dependencies.meters.puts.begin(value.length);
+    batch.requests.push({
+      answers,
+      answer: answers.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
+      isWrite: true,
+      bytes: value.length,
+      lane,
+      startMs: batch.startMs,
+      state: 'batched',
+    });
+    return true;
+  }
+
+  endTick(): void {
+    if (this.#filling.length === 0) return;
+    const filling = this.#filling;
+    this.#filling = [];
+    for (const batch of filling) batch.send();
+  }
+
+  #stateOf({ keyspace }: Rules): KeyspaceState {
+    return (this.#keyspaces[keyspace.number] ??= { lanes: new Map(), reads: [], writes: [] });
+  }
+
+  #laneOf({ slot }: KeySpan, answers: ExpectedAnswers): number {
+    let client = this.#clientNumbers.get(answers);
+    if (client === undefined) {
+      client = this.#clientCount++ % CLIENT_NUMBERS;
+      this.#clientNumbers.set(answers, client);
+    }
+    return client * SLOT_COUNT + slot;
+  }
+
+  /** The batch for a request that follows no forwarded write; undefined if no primary takes it. */
+  #route(rules: Rules, key: KeySpan, isWrite: boolean): ForwardedBatch | undefined {
+    // This node may have coordinated a put of the key before the slot moved.
+    if (this.#dependencies.openPuts.mayBeOpen(key)) return undefined;
+    const member = this.#routes.choose(rules, key.slot, isWrite);
+    return member === undefined ? undefined : this.#fillingFor(rules, member, isWrite);
+  }
+
+  /** The batch for a request that follows a write in `last`; undefined if the route has changed. */
+  #follow(rules: Rules, key: KeySpan, last: ForwardedBatch): ForwardedBatch | undefined {
+    const { member } = last.options;
+    if (!this.#routes.isUsable(rules, key.slot, member)) return undefined;
+    let batch = last;
+    while (!batch.hasRoom) batch = batch.successor ??= this.#createBatch(rules, member, false);
+    return batch;
+  }
+
+  #fillingFor(rules: Rules, member: MemberIndex, isWrite: boolean): ForwardedBatch {
+    const state = this.#stateOf(rules);
+    const batches = isWrite ? state.writes : state.reads;
+    const latest = batches[member];
+    if (latest?.hasRoom) return latest;
+    const batch = this.#createBatch(rules, member, !isWrite);
+    batches[member] = batch;
+    this.#sendLater(batch);
+    return batch;
+  }
+
+  #createBatch(rules: Rules, member: MemberIndex, isReadOnly: boolean): ForwardedBatch {
+    const options = { rules, member, isReadOnly, reroute: this.#reroute, onOver: this.#onOver };
+    return new ForwardedBatch(this.#dependencies, options);
+  }
+
+  #sendLater(batch: ForwardedBatch): void {
+    this.#filling.push(batch);
+    this.#dependencies.scheduler.awaitTickEnd();
+  }
+
+  /** Also sends an occasional read to a member that reads avoid, to notice its recovery. */
+  #maybeProbe(rules: Rules, key: KeySpan, request: ForwardedRequest): void {
+    const { avoided } = this.#routes;
+    if (avoided === undefined) return;
+    if (!this.#dependencies.coordinator.forwardHedger.maybeProbe(avoided, request.startMs)) return;
+    this.#addRead(this.#fillingFor(rules, avoided, false), request, key);
+  }
+
+  #addRead(batch: ForwardedBatch, request: ForwardedRequest, key: KeySpan): void {
+    addGetItem(batch.items, key);
+    batch.requests.push(request);
+  }
+
+  readonly #reroute = (from: ForwardedBatch, request: ForwardedRequest, key: KeySpan): boolean => {
+    const { rules, member: excluded } = from.options;
+    const member = this.#routes.choose(rules, key.slot, false, excluded);
+    if (member !== undefined) this.#addRead(this.#fillingFor(rules, member, false), request, key);
+    return member !== undefined;
+  };
+
+  readonly #onOver = (batch: ForwardedBatch): void => {
+    const { lanes } = this.#stateOf(batch.options.rules);
+    for (const { lane } of batch.requests) {
+      if (lane !== undefined && lanes.get(lane) === batch) lanes.delete(lane);
+    }
+    if (batch.successor !== undefined) this.#sendLater(batch.successor);
+  };
+}
