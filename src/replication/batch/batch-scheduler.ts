@@ -1,6 +1,8 @@
 // Decides when batches are sent: at the end of the event-loop tick, unless earlier batches of the
-// same replica set are still in flight. Then a batch waits and grows.
+// keyspace are still in flight. Then the next batches wait and grow. All batches of a keyspace
+// leave together, whatever their replica sets, so that each peer gets one frame for all of them.
 
+import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { GetBatch } from './get-batch.ts';
 import type { KeepBatch } from './keep-batch.ts';
@@ -11,13 +13,31 @@ export interface BatchQueue {
   gets: GetBatch | undefined;
   /** Of a linearizable keyspace all are of the second kind, of others none. */
   puts: PutBatch | KeepBatch | undefined;
+  readonly window: SendWindow;
+}
+
+/** A batch for another coordinator. It leaves with the batches of this node, in the same frames. */
+export interface ForwardedRequests {
+  send(): void;
+}
+
+/** The batches of one keyspace that are in flight, and those that wait for them. */
+export class SendWindow {
   /** Number of requests in batches that were sent and are not over. */
-  getsInFlight: number;
-  putsInFlight: number;
-  /** Whether the log of this node is writing the last batch of puts that was sent. */
-  isLogging: boolean;
-  /** Sends a batch that was held back for too long. */
+  getsInFlight = 0;
+  putsInFlight = 0;
+  /** Number of batches of puts that were sent, and that the log of this node is writing. */
+  logging = 0;
+  /** Sets that have a filling batch. */
+  readonly queues = new Set<BatchQueue>();
+  readonly forwardedGets: ForwardedRequests[] = [];
+  readonly forwardedPuts: ForwardedRequests[] = [];
+  /** Sends the batches if they are held back for too long. */
   timer: Timer | undefined;
+
+  get isEmpty(): boolean {
+    return this.queues.size + this.forwardedGets.length + this.forwardedPuts.length === 0;
+  }
 }
 
 /**
@@ -43,8 +63,10 @@ export class BatchScheduler {
   tick = 0;
   readonly #clock: Clock;
   readonly #onTickEnd: () => void;
-  /** Sets with batches to be sent at the end of this turn. */
-  #filling: BatchQueue[] = [];
+  /** By keyspace. */
+  readonly #windows = new Map<KeyspaceNumber, SendWindow>();
+  /** Windows with batches that may leave at the end of this tick. */
+  #due: SendWindow[] = [];
   /** Batches that take no more requests, in the order in which they are sent. */
   #full: (GetBatch | PutBatch | KeepBatch)[] = [];
   #isTickEndAwaited = false;
@@ -55,33 +77,42 @@ export class BatchScheduler {
     this.#onTickEnd = onTickEnd;
   }
 
-  /** Records that a batch of `count` reads is over, which makes room for the next batch. */
-  endGets(set: BatchQueue, count: number): void {
-    set.getsInFlight -= count;
-    if (set.gets !== undefined) this.sendLater(set);
+  windowOf(keyspace: KeyspaceNumber): SendWindow {
+    const window = this.#windows.get(keyspace) ?? new SendWindow();
+    this.#windows.set(keyspace, window);
+    return window;
   }
 
-  /** Sends the next puts of the set when those of a batch with `count` requests make room. */
-  listenerOf(set: BatchQueue, count: () => number): PutListener {
-    const sendNext = () => {
-      if (set.puts !== undefined) this.sendLater(set);
-    };
+  /** Records that a batch of `count` reads is over, which makes room for the next batches. */
+  endGets({ window }: BatchQueue, count: number): void {
+    window.getsInFlight -= count;
+    if (!window.isEmpty) this.#markDue(window);
+  }
+
+  /** Sends the next puts when those of a batch with `count` requests make room. */
+  listenerOf({ window }: BatchQueue, count: () => number): PutListener {
     return {
-      onLogged() {
-        set.isLogging = false;
-        sendNext();
+      onLogged: () => {
+        window.logging -= 1;
+        if (!window.isEmpty) this.#markDue(window);
       },
-      onOver() {
-        set.putsInFlight -= count();
-        sendNext();
+      onOver: () => {
+        window.putsInFlight -= count();
+        if (!window.isEmpty) this.#markDue(window);
       },
     };
   }
 
-  /** Sends the batches of the set at the end of the tick. */
+  /** Sends the batches of the set at the end of the tick, or when there is room. */
   sendLater(set: BatchQueue): void {
-    this.awaitTickEnd();
-    if (!this.#filling.includes(set)) this.#filling.push(set);
+    set.window.queues.add(set);
+    this.#markDue(set.window);
+  }
+
+  /** The same for a batch that is forwarded. */
+  forwardLater(window: SendWindow, batch: ForwardedRequests, isReadOnly: boolean): void {
+    (isReadOnly ? window.forwardedGets : window.forwardedPuts).push(batch);
+    this.#markDue(window);
   }
 
   /**
@@ -93,7 +124,7 @@ export class BatchScheduler {
     if (gets === undefined || gets.count < EARLY_GETS || this.#full.length > 0) return false;
     if (puts !== undefined && gets.lastSequence >= puts.firstSequence) return false;
     set.gets = undefined;
-    set.getsInFlight += gets.count;
+    set.window.getsInFlight += gets.count;
     gets.leavesAtOnce = true;
     gets.send();
     return true;
@@ -104,8 +135,8 @@ export class BatchScheduler {
     const { gets, puts } = set;
     if (puts !== undefined) this.#full.push(puts);
     if (gets !== undefined) this.#full.push(gets);
-    set.putsInFlight += puts?.count ?? 0;
-    set.getsInFlight += gets?.count ?? 0;
+    if (puts !== undefined) notePutsSent(set.window, puts.count);
+    set.window.getsInFlight += gets?.count ?? 0;
     set.gets = undefined;
     set.puts = undefined;
     this.awaitTickEnd();
@@ -114,53 +145,86 @@ export class BatchScheduler {
   awaitTickEnd(): void {
     if (this.#isTickEndAwaited) return;
     this.#isTickEndAwaited = true;
-    this.#clock.atTurnEnd(this.endTick);
+    this.#clock.atTurnEnd(this.#endTick);
   }
 
-  readonly endTick = (): void => {
-    const filling = this.#filling;
+  /** Sends all batches now, however many are in flight. */
+  sendAll(): void {
+    this.#endTick();
+    for (const window of this.#windows.values()) this.#send(window, true);
+  }
+
+  readonly #endTick = (): void => {
+    const due = this.#due;
     const full = this.#full;
-    this.#filling = [];
+    this.#due = [];
     this.#full = [];
     this.#isTickEndAwaited = false;
     this.tick += 1;
     this.#onTickEnd();
     for (const batch of full) sendUnlessEmpty(batch);
-    for (const set of filling) this.send(set, false);
+    for (const window of due) this.#send(window, false);
   };
+
+  #markDue(window: SendWindow): void {
+    this.awaitTickEnd();
+    if (!this.#due.includes(window)) this.#due.push(window);
+  }
 
   /**
    * Puts go first, and a get that has seen a put which is held back takes it along: a replica that
    * has the puts has the versions that the gets ask for.
    */
-  send(set: BatchQueue, isForced: boolean): void {
-    const { gets, puts } = set;
-    const maySendGets = isForced || set.getsInFlight < IN_FLIGHT_MAX;
-    const isSeen = maySendGets && gets !== undefined && puts !== undefined;
-    const isTaken = isSeen && gets.lastSequence >= puts.firstSequence;
-    const maySendPuts = isForced || isTaken || (!set.isLogging && set.putsInFlight < IN_FLIGHT_MAX);
-    if (puts !== undefined && maySendPuts) {
-      set.puts = undefined;
-      set.putsInFlight += puts.count;
-      set.isLogging = puts.count > 0;
-      sendUnlessEmpty(puts);
+  #send(window: SendWindow, isForced: boolean): void {
+    const queues = [...window.queues];
+    const maySendGets = isForced || window.getsInFlight < IN_FLIGHT_MAX;
+    const hasRoom = window.logging === 0 && window.putsInFlight < IN_FLIGHT_MAX;
+    if (isForced || hasRoom || (maySendGets && queues.some(hasSeenPuts))) {
+      for (const queue of queues) sendPuts(queue);
+      for (const batch of window.forwardedPuts.splice(0)) batch.send();
     }
-    if (gets !== undefined && maySendGets) {
-      set.gets = undefined;
-      set.getsInFlight += gets.count;
-      gets.send();
+    if (maySendGets) {
+      for (const queue of queues) sendGets(queue);
+      for (const batch of window.forwardedGets.splice(0)) batch.send();
     }
-    const isHeld = set.gets !== undefined || set.puts !== undefined;
-    if (isHeld) {
-      set.timer ??= this.#clock.after(HELD_MS_MAX, () => {
-        set.timer = undefined;
-        this.send(set, true);
-      });
-    } else if (set.timer !== undefined) {
-      set.timer.cancel();
-      set.timer = undefined;
+    for (const queue of queues) {
+      if (queue.gets === undefined && queue.puts === undefined) window.queues.delete(queue);
     }
+    if (window.isEmpty) {
+      window.timer?.cancel();
+      window.timer = undefined;
+      return;
+    }
+    window.timer ??= this.#clock.after(HELD_MS_MAX, () => {
+      window.timer = undefined;
+      this.#send(window, true);
+    });
   }
+}
+
+function hasSeenPuts({ gets, puts }: BatchQueue): boolean {
+  return gets !== undefined && puts !== undefined && gets.lastSequence >= puts.firstSequence;
+}
+
+function sendPuts(queue: BatchQueue): void {
+  const { puts } = queue;
+  if (puts === undefined) return;
+  queue.puts = undefined;
+  notePutsSent(queue.window, puts.count);
+  sendUnlessEmpty(puts);
+}
+
+function sendGets(queue: BatchQueue): void {
+  const { gets } = queue;
+  if (gets === undefined) return;
+  queue.gets = undefined;
+  queue.window.getsInFlight += gets.count;
+  gets.send();
+}
+
+function notePutsSent(window: SendWindow, count: number): void {
+  window.putsInFlight += count;
+  if (count > 0) window.logging += 1;
 }
 
 /** A batch is begun for the first put of a tick, which may turn out to be none for a batch. */

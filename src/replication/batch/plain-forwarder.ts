@@ -47,8 +47,6 @@ export class PlainForwarder {
   readonly #dependencies: BatchDependencies;
   readonly #routes: ForwardRoutes;
   readonly #keyspaces: (KeyspaceState | undefined)[] = [];
-  /** Batches to be sent at the end of this tick. */
-  #filling: ForwardedBatch[] = [];
   readonly #clientNumbers = new WeakMap<ExpectedAnswers, number>();
   #clientCount = 0;
 
@@ -111,13 +109,6 @@ export class PlainForwarder {
     return true;
   }
 
-  endTick(): void {
-    if (this.#filling.length === 0) return;
-    const filling = this.#filling;
-    this.#filling = [];
-    for (const batch of filling) batch.send();
-  }
-
   #stateOf({ keyspace }: Rules): KeyspaceState {
     return (this.#keyspaces[keyspace.number] ??= { lanes: new Map(), reads: [], writes: [] });
   }
@@ -165,8 +156,8 @@ export class PlainForwarder {
   }
 
   #sendLater(batch: ForwardedBatch): void {
-    this.#filling.push(batch);
-    this.#dependencies.scheduler.awaitTickEnd();
+    const { isReadOnly, rules } = batch.options;
+    this.#dependencies.scheduler.forwardLater(rules.window, batch, isReadOnly);
   }
 
   /** Also sends an occasional read to a member that reads avoid, to notice its recovery. */

@@ -27,7 +27,7 @@ import {
   usualRequirement,
 } from '../protocol/quorum-requirement.ts';
 import type { Receipt } from '../protocol/request.ts';
-import type { BatchQueue, BatchScheduler } from './batch-scheduler.ts';
+import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
 import { ReadReceipt } from './get-batch.ts';
 import type { PutTerms } from './put-batch.ts';
 
@@ -42,6 +42,7 @@ export interface Rules {
   readonly dependsOnHome: boolean;
   /** Of a read that asks no other node. */
   readonly ownReceipt: Receipt;
+  readonly window: SendWindow;
   /** The first two elements are undefined: see `setOfSlot`. */
   readonly sets: (ReplicaSet | undefined)[];
   /** By slot the index of its set: UNKNOWN until it is needed, and NO_SET if it has none. */
@@ -90,10 +91,7 @@ export class ReplicaSets {
   /** Sends all waiting batches and forgets the sets. */
   reset(): void {
     this.#isResetDue = false;
-    this.#scheduler.endTick();
-    for (const rules of this.#rules) {
-      for (const set of rules?.sets ?? []) if (set !== undefined) this.#scheduler.send(set, true);
-    }
+    this.#scheduler.sendAll();
     this.#rules.length = 0;
   }
 
@@ -143,6 +141,7 @@ export class ReplicaSets {
       w: usualRequirement(keyspace, 'W', home),
       dependsOnHome: keyspace.r === 'local-quorum' || keyspace.w === 'local-quorum',
       ownReceipt: new ReadReceipt(view, keyspace),
+      window: this.#scheduler.windowOf(number),
       sets: [undefined, undefined],
       setOfSlot: new Uint16Array(SLOT_COUNT),
       setNamed: new Map(),
@@ -197,8 +196,7 @@ export class ReplicaSets {
     return {
       ...{ rules, keyspace, slot, primaries, holders, absent, need, r: share.needed, orders },
       ...{ tick: -1, readable: others, isWritable: false, hasUnknownHolder: false },
-      ...{ gets: undefined, getsInFlight: 0, timer: undefined },
-      ...{ puts: undefined, putsInFlight: 0, isLogging: false },
+      ...{ gets: undefined, puts: undefined, window: rules.window },
     };
   }
 

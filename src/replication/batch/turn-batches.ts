@@ -78,7 +78,6 @@ export class TurnBatches implements PlainRequests {
     const copies = new PlainCopies(context, context.replica);
     const scheduler = new BatchScheduler(context.clock, () => {
       this.#reads.endTick();
-      this.#forwarder.endTick();
       this.#linearizable.endTick();
     });
     const sets = new ReplicaSets(context, coordinator, scheduler);
