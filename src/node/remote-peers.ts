@@ -621,7 +621,7 @@ const COORDINATED: ReadonlySet<Request['kind']> = new Set([
 
 /** Reads of many keys, whose slots this node may have given up. */
 const OF_MANY_KEYS: ReadonlySet<Request['kind']> = new Set([
-  ...(['compare-many', 'list-slots', 'count-keys'] as const),
+  ...(['compare-many', 'read-many', 'list-slots', 'count-keys'] as const),
 ]);
 
 /** Requests that change what is in a keyspace without the leader of the slot. */
@@ -632,7 +632,7 @@ const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
 
 const BATCHES: ReadonlySet<Request['kind']> = new Set([
   ...(['store-many', 'compare-many', 'keep-many', 'confirm-many', 'lead-many'] as const),
-  ...(['coordinate-many', 'store-hints'] as const),
+  ...(['coordinate-many', 'read-many', 'store-hints'] as const),
 ]);
 
 const LOST_UNSENT: Answer = { kind: 'lost', wasSent: false };

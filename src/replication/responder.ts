@@ -13,6 +13,7 @@ import { copiesFor } from './anti-entropy/slot-copier.ts';
 import { BatchResponder } from './batch/batch-responder.ts';
 import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
 import { leadMany } from './batch/lead-batch.ts';
+import { answerReads } from './batch/read-responder.ts';
 import { storeHints } from './batch/store-hints.ts';
 import type { ReplicationContext } from './context.ts';
 import type { Coordinator } from './coordinator.ts';
@@ -110,6 +111,8 @@ export class Responder {
         return this.#batches.compareMany(request);
       case 'store-hint':
         return this.#storeFor(request);
+      case 'read-many':
+        return answerReads(this.#context, request);
       case 'store-hints':
         return storeHints(this.#context, request);
       case 'coordinate-many':

@@ -84,7 +84,7 @@ export class BatchScheduler {
   }
 
   /** Records that a batch of `count` reads is over, which makes room for the next batches. */
-  endGets({ window }: BatchQueue, count: number): void {
+  endGets({ window }: Pick<BatchQueue, 'window'>, count: number): void {
     window.getsInFlight -= count;
     if (!window.isEmpty) this.#markDue(window);
   }

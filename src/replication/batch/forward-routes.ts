@@ -1,12 +1,13 @@
-// Chooses the primary that coordinates a forwarded plain request. All slots share one ranking of
-// the members, so the requests of a tick go to as few nodes as possible, in as few frames. The
-// ranking begins with the member after this node, which spreads the load of different nodes.
+// Chooses the primary that coordinates a forwarded plain request, and those that answer a direct
+// read. All slots share one ranking of the members, so the requests of a tick go to as few nodes as
+// possible. The ranking begins after this node, which spreads the load of different nodes.
 
 import type { Slot } from '../../base/ids.ts';
 import type { ReplicationContext } from '../context.ts';
 import type { MemberIndex } from '../protocol/cluster-view.ts';
 import type { Hedger } from '../read/hedger.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
+import type { Readers } from './direct-reads.ts';
 import type { Rules } from './replica-sets.ts';
 
 /** Penalties, in multiples of the number of members. A lower rank is better. */
@@ -29,7 +30,10 @@ export class ForwardRoutes {
   readonly #hedger: Hedger;
   /** By member. */
   readonly #standings: Standing[] = [];
-  /** A late member that the last call of choose() passed over; undefined if there was none. */
+  /** Rules last for one epoch. The number has the members as its digits. */
+  readonly #readers = new WeakMap<Rules, Map<number, Readers>>();
+  readonly #chosen: MemberIndex[] = [];
+  /** A late member that the last choice passed over; undefined if there was none. */
   avoided: MemberIndex | undefined;
 
   constructor(dependencies: BatchDependencies) {
@@ -61,6 +65,49 @@ export class ForwardRoutes {
     }
     if (this.avoided === best) this.avoided = undefined;
     return best;
+  }
+
+  /** The best R primaries in this data center; undefined if there are fewer. */
+  chooseReaders(rules: Rules, slot: Slot): Readers | undefined {
+    const { view } = this.#context;
+    const keyspace = view.keyspace(rules.keyspace.number, slot);
+    if (keyspace.n !== rules.keyspace.n) return undefined;
+    const primaries = view.primaries(keyspace, slot);
+    const chosen = this.#chosen;
+    let name = 0;
+    let lastRank = -1;
+    this.avoided = undefined;
+    // Ranks are distinct, and the lists are so short that selection is the fastest sort.
+    for (let count = 0; count < rules.r; count++) {
+      let bestRank = UNUSABLE;
+      for (const member of primaries) {
+        const { isLate, isRemote, readRank } = this.#standingOf(member);
+        if (isRemote || readRank <= lastRank) continue;
+        if (isLate) this.avoided = member;
+        if (readRank >= bestRank) continue;
+        chosen[count] = member;
+        bestRank = readRank;
+      }
+      if (bestRank === UNUSABLE) return undefined;
+      if (this.avoided === chosen[count]) this.avoided = undefined;
+      lastRank = bestRank;
+      name = name * view.memberCount + (chosen[count] as number);
+    }
+    return Number.isSafeInteger(name) ? this.#readersNamed(rules, name) : undefined;
+  }
+
+  /** The members in `#chosen`, with the receipt that their reads share. */
+  #readersNamed(rules: Rules, name: number): Readers {
+    const { view } = this.#context;
+    const known = this.#readers.get(rules) ?? new Map<number, Readers>();
+    const cached = known.get(name);
+    if (cached !== undefined) return cached;
+    const members = this.#chosen.slice(0, rules.r);
+    const nodes = members.map((member) => view.nodeId(member));
+    const { durability } = rules.keyspace;
+    const readers = { members, receipt: { nodes, fallbacks: [], durability, epoch: view.epoch } };
+    this.#readers.set(rules, known.set(name, readers));
+    return readers;
   }
 
   /** Whether the member is still a primary of the slot that takes batches. */

@@ -1,5 +1,6 @@
-// Forwards plain requests for keys that this node cannot coordinate. In each tick, a primary gets
-// at most one batch of reads and one of writes, so that reads do not wait for a sync.
+// Takes plain requests for keys of which this node has no usable copy. Writes are forwarded to a
+// primary. Reads ask R primaries directly (direct-reads.ts), and are forwarded only if that fails,
+// in batches of their own, so that they do not wait for a sync.
 //
 // Messages may be lost, and their requests repeated, so two batches have no order. The requests of
 // one client for one slot form a lane. While a lane has an open write, its later requests join the
@@ -19,6 +20,7 @@ import type { MemberIndex } from '../protocol/cluster-view.ts';
 import { addGetItem, addPutItem } from '../protocol/forwarded-items.ts';
 import type { ExpectedAnswers, PlainValue, WriteReceipt } from '../protocol/request.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
+import { DirectBatch, DirectRead, type Forward } from './direct-reads.ts';
 import { ForwardRoutes } from './forward-routes.ts';
 import { ForwardedBatch, type ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
@@ -39,6 +41,7 @@ interface KeyspaceState {
   /** The last batch of each lane with an open write. */
   readonly lanes: Map<number, ForwardedBatch>;
   /** The latest batches, by member. */
+  readonly direct: (DirectBatch | undefined)[];
   readonly reads: (ForwardedBatch | undefined)[];
   readonly writes: (ForwardedBatch | undefined)[];
 }
@@ -67,21 +70,12 @@ export class PlainForwarder {
     const { lanes } = this.#stateOf(rules);
     const lane = lanes.size === 0 ? undefined : this.#laneOf(key, answers);
     const last = lane === undefined ? undefined : lanes.get(lane);
+    if (last === undefined && this.#readDirectly(rules, key, answers)) return true;
     const batch =
       last === undefined ? this.#route(rules, key, false) : this.#follow(rules, key, last);
     if (batch === undefined) return false;
-    addGetItem(batch.items, key);
-    this.#dependencies.meters.gets.begin(0);
-    const request: ForwardedRequest = {
-      answers,
-      answer: answers.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false),
-      isWrite: false,
-      bytes: 0,
-      lane,
-      startMs: batch.startMs,
-      state: 'batched',
-    };
-    batch.requests.push(request);
+    const request = this.#beginRead(answers, lane, batch.startMs);
+    this.#addRead(batch, request, key);
     if (last === undefined) this.#maybeProbe(rules, key, request);
     return true;
   }
@@ -109,8 +103,58 @@ export class PlainForwarder {
     return true;
   }
 
+  /** Asks R primaries at once. Returns false if this data center has too few. */
+  #readDirectly(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+    if (this.#dependencies.openPuts.mayBeOpen(key)) return false;
+    const readers = this.#routes.chooseReaders(rules, key.slot);
+    if (readers === undefined) return false;
+    let read: DirectRead | undefined;
+    for (const member of readers.members) {
+      const batch = this.#directBatchFor(rules, member);
+      read ??= new DirectRead(this.#beginRead(answers, undefined, batch.startMs), readers);
+      batch.add(key, read);
+    }
+    this.#maybeProbe(rules, key, (read as DirectRead).request);
+    return true;
+  }
+
+  #directBatchFor(rules: Rules, member: MemberIndex): DirectBatch {
+    const { direct } = this.#stateOf(rules);
+    const latest = direct[member];
+    if (latest?.hasRoom) return latest;
+    const batch = new DirectBatch(this.#dependencies, {
+      rules,
+      member,
+      forward: this.#forwardRead,
+    });
+    direct[member] = batch;
+    this.#dependencies.scheduler.forwardLater(rules.window, batch, true);
+    return batch;
+  }
+
+  #beginRead(
+    answers: ExpectedAnswers,
+    lane: number | undefined,
+    startMs: number,
+  ): ForwardedRequest {
+    this.#dependencies.meters.gets.begin(0);
+    const answer = answers.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false);
+    return { answers, answer, isWrite: false, bytes: 0, lane, startMs, state: 'batched' };
+  }
+
+  /** Without another primary the batch goes to `failed`. If that fails, its reads run alone. */
+  readonly #forwardRead: Forward = (rules, request, key, failed) => {
+    const member = this.#routes.choose(rules, key.slot, false, failed) ?? failed;
+    this.#addRead(this.#fillingFor(rules, member, false), request, key);
+  };
+
   #stateOf({ keyspace }: Rules): KeyspaceState {
-    return (this.#keyspaces[keyspace.number] ??= { lanes: new Map(), reads: [], writes: [] });
+    return (this.#keyspaces[keyspace.number] ??= {
+      lanes: new Map(),
+      direct: [],
+      reads: [],
+      writes: [],
+    });
   }
 
   #laneOf({ slot }: KeySpan, answers: ExpectedAnswers): number {

@@ -36,6 +36,8 @@ export interface Rules {
   readonly keyspace: Keyspace;
   /** Whether its reads can travel in batches. */
   readonly hasReads: boolean;
+  /** Number of answers that such a read needs, unless N of its slot is changing. */
+  readonly r: number;
   /** The write requirement; undefined if this node cannot serve the level of the keyspace. */
   readonly w: QuorumRequirement | undefined;
   /** Whether a level depends on the data center of the node that the client asked. */
@@ -138,6 +140,7 @@ export class ReplicaSets {
     return {
       keyspace,
       hasReads: r?.length === 1 && keyspace.merge === undefined,
+      r: r?.[0]?.needed ?? 0,
       w: usualRequirement(keyspace, 'W', home),
       dependsOnHome: keyspace.r === 'local-quorum' || keyspace.w === 'local-quorum',
       ownReceipt: new ReadReceipt(view, keyspace),

@@ -35,7 +35,7 @@ export const CAPABILITIES = {
   'stop-reservations': 10,
   /** Users of a topology with database rules, or with byte A0 in a pattern (access/user.ts). */
   'user-rules': 11,
-  /** `coordinate-many` and `store-hints`; `store-many` that is relayed or has moving slots. */
+  /** `coordinate-many`, `read-many`, `store-hints`; `store-many` relayed or of moving slots. */
   'forwarded-batches': 12,
   /** Purge rounds of many slots, and digest snapshots (purge-messages.ts). */
   'group-purge': 14,

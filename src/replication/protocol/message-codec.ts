@@ -113,6 +113,7 @@ const REQUEST_KINDS = [
   'digest-keys',
   'coordinate-many',
   'store-hints',
+  'read-many',
 ] as const satisfies readonly (Request['kind'] | undefined)[];
 
 const REPLY_KINDS = [
@@ -153,6 +154,7 @@ const REPLY_KINDS = [
   'digest-list',
   'changed-keys',
   'coordinated-many',
+  'read-copies',
 ] as const satisfies readonly (Reply['kind'] | undefined)[];
 
 /** The numbers of the kinds that carry batches. */
@@ -164,6 +166,7 @@ export const BATCH_REQUESTS = (
     'confirm-many',
     'lead-many',
     'coordinate-many',
+    'read-many',
   ] as const
 ).map((kind) => REQUEST_KINDS.indexOf(kind));
 export const BATCH_REPLIES = (['stored-many', 'compared-many', 'kept-many'] as const).map((kind) =>
@@ -251,6 +254,7 @@ export function writeRequest(w: ByteWriter, request: Request): void {
     case 'lead-many':
     case 'coordinate-many':
     case 'store-hints':
+    case 'read-many':
       writeItemsRequest(w, request);
       return;
     case 'prepare':
@@ -375,6 +379,7 @@ export function readRequest(r: ByteReader): Request {
     case 'compare-many':
     case 'keep-many':
     case 'confirm-many':
+    case 'read-many':
       return { kind, keyspace: readKeyspace(r), items: r.bytes() };
     case 'lead-many':
     case 'coordinate-many':
@@ -457,6 +462,9 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
       return;
     case 'led-many':
       writeOutcomes(w, reply.outcomes);
+      return;
+    case 'read-copies':
+      w.bytes(reply.entries);
       return;
     case 'coordinated-many':
       writeCoordinatedMany(w, reply);
@@ -549,6 +557,8 @@ export function readReply(r: ByteReader): Reply {
       return { kind, outcome: readWriteOutcome(r) };
     case 'led-many':
       return { kind, outcomes: readOutcomes(r) };
+    case 'read-copies':
+      return { kind, entries: r.bytes() };
     case 'coordinated-many':
       return readCoordinatedMany(r);
     case 'listing':

@@ -119,6 +119,8 @@ export type Request =
   | (ItemsRequest & Sent & { readonly kind: 'lead-many' })
   /** Coordinate these plain requests (forwarded-items.ts). Reply: `coordinated-many`. */
   | (ItemsRequest & Sent & { readonly kind: 'coordinate-many' })
+  /** Send the copies or versions of these keys (read-items.ts). Reply: `read-copies`. */
+  | (ItemsRequest & { readonly kind: 'read-many' })
   | HintsRequest
   | ReservationRequest
   | UsageRequest
@@ -351,6 +353,7 @@ export type Reply =
       readonly outcomes: readonly (GetOutcome | RemoteWriteOutcome | undefined)[];
     }
   | CoordinatedMany
+  | { readonly kind: 'read-copies'; readonly entries: Buffer }
   | { readonly kind: 'wrote'; readonly outcome: RemoteWriteOutcome }
   | Listing
   | { readonly kind: 'count'; readonly count: number }

@@ -1,0 +1,240 @@
+// Reads keys of which this node holds no copy, without a second coordinator. R primaries of a key
+// are asked at once: one for its copy, the others for their versions (read-responder.ts). Each peer
+// gets one request for all keys of a tick, so a read takes one round trip and few frames.
+//
+// If the versions are equal, the copy is the answer of a quorum read, and nothing needs a repair.
+// In every other case, and if an answer is late, the read is forwarded to a primary, which
+// coordinates it (forwarded-batch.ts). The first answer counts.
+
+import { ByteReader, ByteSpan } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Actor } from '../../causality/dot.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
+import { readVector } from '../../causality/version-vector.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../protocol/batch-items.ts';
+import type { Answer, MemberIndex, Question } from '../protocol/cluster-view.ts';
+import type { Request } from '../protocol/messages.ts';
+import { addReadItem, EntryReader } from '../protocol/read-items.ts';
+import type { GetOutcome, Receipt } from '../protocol/request.ts';
+import type { PendingRead } from '../read/hedger.ts';
+import type { BatchDependencies } from './batch-dependencies.ts';
+import type { ForwardedRequest } from './forwarded-batch.ts';
+import type { Rules } from './replica-sets.ts';
+
+/** Lets a primary coordinate the read, if possible another primary than `failed`. */
+export type Forward = (
+  rules: Rules,
+  request: ForwardedRequest,
+  key: KeySpan,
+  failed: MemberIndex,
+) => void;
+
+/** The primaries that are asked for a key. The first one is asked for the value. */
+export interface Readers {
+  readonly members: readonly MemberIndex[];
+  readonly receipt: Receipt;
+}
+
+/** The answers to one read so far. */
+export class DirectRead {
+  readonly request: ForwardedRequest;
+  readonly readers: Readers;
+  /** Number of answers that are missing. */
+  missing: number;
+  isForwarded = false;
+  /** The entry with the value, or until that arrives the first entry; a part of its reply. */
+  bytes: Buffer | undefined;
+  from = 0;
+  length = 0;
+  versionLength = 0;
+
+  constructor(request: ForwardedRequest, readers: Readers) {
+    this.request = request;
+    this.readers = readers;
+    this.missing = readers.members.length;
+  }
+
+  /** Adds the answer of `member`. Returns false if its version differs from earlier ones. */
+  add(member: MemberIndex, { content, versionLength }: EntryReader): boolean {
+    const { bytes, from } = this;
+    if (bytes !== undefined) {
+      if (versionLength !== this.versionLength) return false;
+      for (let i = 0; i < versionLength; i++) {
+        if (bytes[from + i] !== content.bytes[content.from + i]) return false;
+      }
+    }
+    if (bytes === undefined || member === this.readers.members[0]) {
+      this.bytes = content.bytes;
+      this.from = content.from;
+      this.length = content.length;
+      this.versionLength = versionLength;
+    }
+    this.missing -= 1;
+    return true;
+  }
+}
+
+export interface DirectBatchOptions {
+  readonly rules: Rules;
+  readonly member: MemberIndex;
+  readonly forward: Forward;
+}
+
+/** Used for one read at a time. */
+const copy = new PlainObject();
+const encodedContext = new ByteSpan();
+
+/** The reads of one tick for which one member is asked. */
+export class DirectBatch implements Question, PendingRead {
+  readonly startMs: number;
+  readonly budgetMs: number;
+  request: Request;
+  slowAfterMs = 0;
+  lateAtMs = 0;
+  isOver = false;
+  readonly #dependencies: BatchDependencies;
+  readonly #options: DirectBatchOptions;
+  readonly #items = BatchItems.take();
+  readonly #reads: DirectRead[] = [];
+  #sentMs: number | undefined;
+  #wasHedged = false;
+
+  constructor(dependencies: BatchDependencies, options: DirectBatchOptions) {
+    const { clock, requestMs } = dependencies.context;
+    this.#dependencies = dependencies;
+    this.#options = options;
+    this.startMs = clock.monotonicMs();
+    this.budgetMs = requestMs;
+    this.request = this.#createRequest();
+  }
+
+  get hasRoom(): boolean {
+    return this.#sentMs === undefined && this.#items.length < BATCH_BYTES_MAX;
+  }
+
+  add(key: KeySpan, read: DirectRead): void {
+    addReadItem(this.#items, key, read.readers.members[0] === this.#options.member);
+    this.#reads.push(read);
+  }
+
+  /** Called once. */
+  send(): void {
+    const { context, coordinator } = this.#dependencies;
+    const { member, rules } = this.#options;
+    const hedger = coordinator.forwardHedger;
+    const nowMs = context.clock.monotonicMs();
+    this.#sentMs = nowMs;
+    this.request = this.#createRequest();
+    this.slowAfterMs = hedger.slowAfterMs(member);
+    this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
+    hedger.times.asked(member, nowMs);
+    hedger.watch(member, this);
+    rules.window.getsInFlight += this.#reads.length;
+    context.peers.ask([member], this);
+  }
+
+  onAnswer(member: MemberIndex, answer: Answer): void {
+    const { context, coordinator, scheduler } = this.#dependencies;
+    const { times } = coordinator.forwardHedger;
+    const tookMs = context.clock.monotonicMs() - (this.#sentMs as number);
+    this.isOver = true;
+    if (answer.kind === 'lost') times.lost(member);
+    else times.answered(member, tookMs, this.#wasHedged);
+    if (!this.#wasHedged) scheduler.endGets(this.#options.rules, this.#reads.length);
+    const agreed = new Uint8Array(this.#reads.length);
+    try {
+      if (answer.kind === 'read-copies') this.#addEntries(answer.entries, agreed);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
+    if (agreed.includes(0)) this.#forwardAll(agreed);
+    this.#items.release();
+  }
+
+  onSlow(): void {
+    this.hedge();
+  }
+
+  hedge(): boolean {
+    if (this.isOver || this.#wasHedged) return false;
+    this.#wasHedged = true;
+    // A member that hangs must not hold back the next batches.
+    this.#dependencies.scheduler.endGets(this.#options.rules, this.#reads.length);
+    this.#forwardAll(undefined);
+    return true;
+  }
+
+  #createRequest(): Request {
+    const keyspace = this.#options.rules.keyspace.number;
+    return { kind: 'read-many', keyspace, items: this.#items.view() };
+  }
+
+  /** Ends the reads that have all answers, and marks the items that agree. Throws BAD_BYTES. */
+  #addEntries(entries: Buffer, agreed: Uint8Array): void {
+    const { context, meters } = this.#dependencies;
+    const wallMs = context.view.wallMs();
+    const entry = new EntryReader(entries);
+    // Reads that began together are metered together.
+    const run = { found: 0, missing: 0, startMs: 0 };
+    const endRun = () => {
+      meters.gets.end('found', run.found, 0, run.startMs);
+      meters.gets.end('missing', run.missing, 0, run.startMs);
+      run.found = 0;
+      run.missing = 0;
+    };
+    try {
+      while (entry.next()) {
+        const read = this.#reads[entry.index];
+        if (read === undefined || agreed[entry.index] === 1) return;
+        if (!read.add(this.#options.member, entry)) continue;
+        const { request } = read;
+        if (read.missing === 0 && request.state !== 'ended') {
+          const outcome = outcomeOf(read, wallMs);
+          if (outcome === undefined) continue;
+          if (request.startMs !== run.startMs) endRun();
+          run.startMs = request.startMs;
+          run[outcome.kind] += 1;
+          request.state = 'ended';
+          request.answers.correct(request.answer, outcome);
+        }
+        agreed[entry.index] = 1;
+      }
+    } finally {
+      endRun();
+    }
+  }
+
+  #forwardAll(except: Uint8Array | undefined): void {
+    const { forward, member, rules } = this.#options;
+    const reader = new ItemReader(rules.keyspace.number, this.#items.view());
+    while (reader.next()) {
+      const read = this.#reads[reader.index] as DirectRead;
+      if (except?.[reader.index] === 1 || read.isForwarded) continue;
+      read.isForwarded = true;
+      if (read.request.state !== 'ended') forward(rules, read.request, reader.key, member);
+    }
+  }
+}
+
+/** Undefined if the object is malformed. Throws BAD_BYTES. */
+function outcomeOf(
+  read: DirectRead,
+  wallMs: number,
+): Exclude<GetOutcome, { kind: 'no-answer' }> | undefined {
+  const { from, length, versionLength } = read;
+  const { receipt } = read.readers;
+  const bytes = read.bytes as Buffer;
+  if (versionLength === 0) {
+    return { kind: 'missing', context: readVector(new ByteReader(bytes, from)), receipt };
+  }
+  if (!copy.read(bytes, from, length)) return undefined;
+  copy.pointAtContext(encodedContext);
+  const context = readVector(new ByteReader(bytes, encodedContext.from));
+  const { expiresAt, time, valueFrom, valueLength } = copy;
+  const isLive = !copy.isTombstone && (expiresAt === 0 || expiresAt > wallMs);
+  if (!isLive) return { kind: 'missing', context, receipt };
+  const dot = { actor: copy.dotActor as Actor, counter: copy.dotCounter };
+  const value = bytes.subarray(valueFrom, valueFrom + valueLength);
+  return { kind: 'found', values: [{ value, expiresAt, dot, time }], context, receipt };
+}
