@@ -131,6 +131,30 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     becomes: 'else confirmed',
   },
   {
+    name: 'a slot that was dropped during a purge round gets its watermark',
+    file: 'src/replication/tombstone-gc/round-member.ts',
+    text: 'request.slots.filter(({ slot }) => held.has(slot));',
+    becomes: 'request.slots.filter(() => held.size > 0);',
+  },
+  {
+    name: 'a purge round is opened by a leader with another topology',
+    file: 'src/replication/tombstone-gc/round-member.ts',
+    text: 'if (view.epoch !== request.epoch) return',
+    becomes: 'if (view.epoch < 0) return',
+  },
+  {
+    name: 'a slot that is being rebuilt takes part in a purge round',
+    file: 'src/replication/tombstone-gc/round-member.ts',
+    text: ' || rebuild.isRebuilding(at) || ',
+    becomes: ' || ',
+  },
+  {
+    name: 'a slot is in two purge rounds at once',
+    file: 'src/replication/tombstone-gc/round-member.ts',
+    text: 'round === undefined || round.leader === leader || round.untilMs <= nowMs',
+    becomes: 'true',
+  },
+  {
     name: 'a dead key that the index has no room for is never purged',
     file: 'src/replication/replica/dead-slots.ts',
     text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
