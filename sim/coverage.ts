@@ -65,6 +65,7 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a life ends in a flush': ({ engine }) => engine.sealedMemtables,
   'a life ends in a compaction': ({ engine }) => engine.compactionsRunning,
   'values are moved': ({ engine }) => engine.valueBytesMoved,
+  'expired values are stripped': ({ engine }) => engine.expiredBytesStripped,
   'a write is slowed down': ({ engine }) => engine.writesDelayed,
   'a write is refused for overload': ({ engine }) => engine.writesRefused,
   'background work fails': ({ engine }) => engine.backgroundFailures,
@@ -114,9 +115,12 @@ const EVIDENCE: Readonly<Record<string, (evidence: RunEvidence) => number>> = {
   'a session reads': ({ history }) => history.sessionReads.length,
 };
 
+const RECLAIMED = 'a table is rewritten for its dead bytes';
+
 export const SITUATIONS: readonly string[] = [
   ...new Set(Object.values(LINES)),
   'a member that was down comes back',
+  RECLAIMED,
   ...Object.keys(COUNTERS),
   ...Object.keys(EVIDENCE),
 ];
@@ -127,6 +131,7 @@ export class Coverage {
   hearLine({ event, fields }: LogLine): void {
     const name = LINES[event];
     if (name !== undefined) this.#add(name, 1);
+    if (event === 'compacted' && fields.kind === 'reclaim') this.#add(RECLAIMED, 1);
     const isBack = event === 'node alive' && fields.was === 'down';
     if (isBack) this.#add('a member that was down comes back', 1);
   }

@@ -1,11 +1,12 @@
 // Disks that are full of keys that expire take writes again without anybody's help. Real processes
 // on small tmpfs disks, which only root may mount.
 
-import { ok } from 'node:assert/strict';
+import { deepEqual, ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ReplyError, type RespValue } from '../src/client/reply-parser.ts';
 import type { RespConnection } from '../src/client/resp-connection.ts';
 import { type NodeSite, type RunningNode, startCluster } from './cluster-fixture.ts';
@@ -62,6 +63,28 @@ test('disks that are full of what expires take writes again by themselves', NEED
     return again >= taken / 4;
   });
   const metrics = await metricsOf(cluster.nodes[0] as RunningNode);
-  ok(metrics('kvorum_reaped_total') > 0);
+  ok(metrics('kvorum_engine_stripped_bytes_total') + metrics('kvorum_reaped_total') > 0);
+  await redis.close();
+});
+
+test('disks of 96 MB with 4 MB of live data never run low, with a node down', NEEDS, async (t) => {
+  const sites: NodeSite[] = [];
+  while (sites.length < 3) {
+    const directory = join(await smallDisk(t, 96), 'data');
+    sites.push({ host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [], directory });
+  }
+  const cluster = await startCluster({ nodes: sites.length, sites, owner: t });
+  await cluster.kill(2);
+  const redis = await cluster.connect(0, PATIENT);
+  // A round writes 200 KB that live for two seconds, and lasts at least 100 ms; 150 MB in all.
+  for (let round = 0, taken = 0; taken < 15_000; round++) {
+    const writes = Array.from({ length: 20 }, (_, index) => {
+      return redis.send('SET', `${round}:${index}`, randomBytes(10_000), 'EX', 2);
+    });
+    const [replies] = await Promise.all([Promise.all(writes), sleep(100)]);
+    deepEqual(replies.filter(isForWantOfSpace), []);
+    taken += replies.filter((reply) => reply === 'OK').length;
+  }
+  for (const node of cluster.nodes.slice(0, 2)) ok(!node.log.includes('disk-space-low'));
   await redis.close();
 });

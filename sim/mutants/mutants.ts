@@ -7,6 +7,7 @@ import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { QUORUM_MUTANTS } from './quorum-mutants.ts';
 import { RACE_MUTANTS } from './race-mutants.ts';
+import { RECLAIM_MUTANTS } from './reclaim-mutants.ts';
 import { REDIS_MUTANTS } from './redis-mutants.ts';
 import { REGRESSION_MUTANTS } from './regression-mutants.ts';
 import { REPAIR_MUTANTS } from './repair-mutants.ts';
@@ -20,6 +21,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MOVE_MUTANTS,
   ...QUORUM_MUTANTS,
   ...RACE_MUTANTS,
+  ...RECLAIM_MUTANTS,
   ...REDIS_MUTANTS,
   ...REGRESSION_MUTANTS,
   ...REPAIR_MUTANTS,

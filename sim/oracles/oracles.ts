@@ -10,6 +10,7 @@ import {
   type Sibling,
   type StoredObject,
 } from '../../src/causality/siblings.ts';
+import { isStub } from '../../src/causality/stub.ts';
 import { covers, isSameNode } from '../../src/causality/version-vector.ts';
 import { deadFrom } from '../../src/replication/replica/purge-watermarks.ts';
 import { LATEST, SIBLINGS } from '../cluster.ts';
@@ -142,7 +143,8 @@ function falseSiblings(name: string, writes: WriteRecord[], object: StoredObject
   const findings: string[] = [];
   for (const sibling of object.siblings) {
     const isTwice = object.siblings.some((other) => {
-      return other !== sibling && !other.isTombstone && other.value.equals(sibling.value);
+      const hasValue = !other.isTombstone && !isStub(other);
+      return other !== sibling && hasValue && other.value.equals(sibling.value);
     });
     if (isTwice) findings.push(`false siblings: ${name} = ${describe(sibling)}, twice`);
     const write = issuedAs(writes, sibling);
@@ -307,11 +309,14 @@ function issuedAs(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord
  */
 function isValueOf(write: WriteRecord, sibling: Sibling): boolean {
   const { dot, outcome, value } = write;
-  const mayBeSecond = outcome === 'unknown' && value === String(sibling.value);
+  // Only a value that expires may have become a stub, which is then known by its dot alone.
+  if (isStub(sibling) && write.expiresAt === 0) return false;
+  const isSameValue = isStub(sibling) || value === String(sibling.value);
+  const mayBeSecond = outcome === 'unknown' && isSameValue;
   if (dot !== undefined) {
     return isSameDot(dot, sibling.dot) || (mayBeSecond && isSameNode(dot, sibling.dot));
   }
-  return sibling.isTombstone ? write.value === undefined : write.value === String(sibling.value);
+  return sibling.isTombstone ? value === undefined : isSameValue;
 }
 
 function byKey(writes: readonly WriteRecord[]): Map<string, WriteRecord[]> {
@@ -319,6 +324,7 @@ function byKey(writes: readonly WriteRecord[]): Map<string, WriteRecord[]> {
 }
 
 function describe(sibling: Sibling): string {
+  if (isStub(sibling)) return 'a stub';
   return sibling.isTombstone ? 'a tombstone' : String(sibling.value);
 }
 

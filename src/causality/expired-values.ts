@@ -17,6 +17,7 @@
 // a stub are intents of transactions, which are read although they have expired.
 
 import { hasCounter, integerIn } from './counter.ts';
+import type { PlainObject } from './plain-object.ts';
 import type { Sibling, StoredObject } from './siblings.ts';
 import { STUB_EXPIRY } from './stub.ts';
 
@@ -36,6 +37,20 @@ export function stripExpired(object: StoredObject, horizonMs: number): StoredObj
     return isDead ? { ...sibling, expiresAt: STUB_EXPIRY, value: NO_VALUE } : sibling;
   });
   return { context: object.context, siblings };
+}
+
+/**
+ * The same as stripExpired() on bytes, for an object without origins and counter whose only sibling
+ * is strippable. Its version ends with the expiry, which is followed by the length of the value.
+ */
+export function encodePlainStub({ bytes, from, versionEnd, expiresAt }: PlainObject): Buffer {
+  let length = versionEnd - from;
+  for (let rest = expiresAt; rest > 0; rest = Math.floor(rest / 0x80)) length -= 1;
+  const stub = Buffer.allocUnsafe(length + 2);
+  for (let i = 0; i < length; i++) stub[i] = bytes[from + i] as number;
+  stub[length] = STUB_EXPIRY;
+  stub[length + 1] = 0;
+  return stub;
 }
 
 function isStrippable({ expiresAt, value }: Sibling): boolean {

@@ -37,6 +37,20 @@ class Observer {
   }
 }
 
+test('a minority of clocks never puts the time of the majority ahead', () => {
+  const aheadSeconds = ({ nowMs, time }: Observer) => {
+    return Math.round((time.majorityMs() - TRUE_MS - nowMs) / 1_000) + 0;
+  };
+  equal(aheadSeconds(new Observer(HOUR_MS, 0, 0).hear([1])), 0);
+  equal(aheadSeconds(new Observer(0, -HOUR_MS, 0).hear()), 0);
+  // Two of three known clocks are ahead, and so is their median.
+  equal(aheadSeconds(new Observer(HOUR_MS, HOUR_MS, 0, 0, 0).hear([1, 2])), 0);
+  equal(new Observer(HOUR_MS, 0, 0).time.majorityMs(), 0);
+  const alone = new Observer(0, 0, 0).hear();
+  alone.nowMs += HOUR_MS;
+  equal(aheadSeconds(alone), 0, 'the clocks of silent members continue to count');
+});
+
 test('one wrong clock is outvoted, and of two the earlier one counts', () => {
   const cases: [off: number[], aheadSeconds: number][] = [
     [[HOUR_MS], 3_600],

@@ -4,7 +4,11 @@
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { INTEGER_BYTES_MAX } from '../../causality/counter.ts';
-import { firstStrippableMs, stripExpired } from '../../causality/expired-values.ts';
+import {
+  encodePlainStub,
+  firstStrippableMs,
+  stripExpired,
+} from '../../causality/expired-values.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
@@ -33,6 +37,7 @@ export const OBJECT_FILTER: ExpiryFilter = {
 
   strip(keyspace: KeyspaceNumber, value: Buffer, horizonMs: number): Buffer {
     if (OBJECT_FILTER.expiryOf(keyspace, value) > horizonMs) return value;
+    if (plain.read(value, 0, value.length) && !plain.hasOrigins) return encodePlainStub(plain);
     return encodeObject(stripExpired(decodeObject(value), horizonMs));
   },
 };

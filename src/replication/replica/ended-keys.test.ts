@@ -132,3 +132,14 @@ test('keys from before the start are told when they expire, and no earlier ones'
   await side.look();
   deepEqual(side.told, ['{b}1', '{b}2']);
 });
+
+test('a key counts as published only when its slot has been read', async () => {
+  const side = new Side();
+  side.start();
+  await side.look();
+  side.put(KEYS[0] as Buffer, objectOf(START_MS + 50));
+  side.nowMs += 10_000;
+  deepEqual(side.ended.publishedUntilMs, START_MS + 49);
+  await side.look(() => deepEqual(side.ended.publishedUntilMs, START_MS + 49));
+  deepEqual([side.told, side.ended.publishedUntilMs], [['{a}1'], Number.POSITIVE_INFINITY]);
+});

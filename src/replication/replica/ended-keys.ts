@@ -32,6 +32,8 @@ interface WatchedSlot extends SlotAt {
   nextMs: number;
   /** Keys that expired up to this moment are told. */
   toldMs: number;
+  /** While the slot is read: `nextMs` from before. */
+  dueMs?: number;
   /** While the slot is read: the keys that expired in the meantime and are told already. */
   told: Set<string> | undefined;
 }
@@ -69,8 +71,8 @@ export class EndedKeys {
   /** No key that expired up to this time is still to be published. */
   get publishedUntilMs(): number {
     let untilMs = Number.POSITIVE_INFINITY;
-    for (const { nextMs, told, toldMs } of this.#slots.values()) {
-      untilMs = Math.min(untilMs, told === undefined ? Math.max(toldMs, nextMs - 1) : toldMs);
+    for (const { dueMs = Number.POSITIVE_INFINITY, nextMs, toldMs } of this.#slots.values()) {
+      untilMs = Math.min(untilMs, Math.max(toldMs, Math.min(dueMs, nextMs) - 1));
     }
     return untilMs;
   }
@@ -158,6 +160,7 @@ export class EndedKeys {
     // The keys that are being erased are in no index. Erasing them tells of them.
     if (this.#dead.at(slot)?.isErasing) return;
     const untilMs = this.#context.view.wallMs();
+    slot.dueMs = slot.nextMs;
     slot.nextMs = Number.POSITIVE_INFINITY;
     slot.told = new Set();
     try {
@@ -173,6 +176,7 @@ export class EndedKeys {
       slot.nextMs = Math.min(slot.nextMs, untilMs + RETRY_MS);
     }
     slot.told = undefined;
+    slot.dueMs = undefined;
     if (slot.nextMs === Number.POSITIVE_INFINITY) this.#slots.delete(numberOf(slot));
   }
 

@@ -14,7 +14,6 @@
 
 import { thenOrNow } from '../../base/maybe-promise.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
-import type { Drop } from '../drop-map.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
@@ -30,36 +29,14 @@ import {
   tableName,
 } from '../table-entry.ts';
 import { openValueFile } from '../values/value-file.ts';
-import type { ValueMoves } from '../values/value-mover.ts';
-import { bytesOf, type PlannedOutput } from './compaction-plan.ts';
-import { type Outputs, OutputTables } from './output-tables.ts';
+import { bytesOf } from './compaction-plan.ts';
+import { type OutputOrder, type Outputs, OutputTables } from './output-tables.ts';
 import { PACE_BYTES } from './paced-job.ts';
 
-export interface CompactionJob {
-  readonly inputs: readonly TableInfo[];
+export interface CompactionJob extends OutputOrder {
   /** Newer tables that stay as they are. Entries of the inputs that they replace are left out. */
   readonly masks: readonly TableInfo[];
-  /** The key ranges of the output tables, in ascending order, with their levels. */
-  readonly outputs: readonly PlannedOutput[];
-  /** A table that reaches this size is closed, and its range continues in another one. */
-  readonly tableBytesMax: number;
-  /**
-   * First file number of the outputs. `numbersCount` numbers from here on are reserved for this
-   * job.
-   */
-  readonly numbersFrom: number;
-  readonly numbersCount: number;
-  readonly moves: ValueMoves;
-  /**
-   * Tables of this level and deeper ones are compressed. The others will soon be read and
-   * rewritten.
-   */
-  readonly compressedFromLevel: number;
   readonly verifies: 'sample' | 'all';
-  /** Entries that these drops hide are left out. */
-  readonly drops: readonly Drop[];
-  /** `drops` contains all drops up to this sequence. */
-  readonly droppedUpTo: number;
   /** Values that have expired by this time are stripped. */
   readonly horizonMs: number;
 }

@@ -3,7 +3,7 @@
 // removals that have nothing left to hide are filtered out here, and expired values are stripped.
 
 import type { Disk, DiskFile } from '../../host/host.ts';
-import { type DropMap, NO_DROPS } from '../drop-map.ts';
+import { type Drop, type DropMap, NO_DROPS } from '../drop-map.ts';
 import type { ExpiryStripper } from '../expiry-filter.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import {
@@ -13,9 +13,33 @@ import {
   type TableKey,
   tableName,
 } from '../table-entry.ts';
-import { type MovedValues, ValueMover } from '../values/value-mover.ts';
-import type { CompactionJob } from './compaction-job.ts';
+import { type MovedValues, ValueMover, type ValueMoves } from '../values/value-mover.ts';
 import type { PlannedOutput } from './compaction-plan.ts';
+
+/** The part of a compaction's order that determines its outputs. */
+export interface OutputOrder {
+  readonly inputs: readonly TableInfo[];
+  /** The key ranges of the output tables, in ascending order, with their levels. */
+  readonly outputs: readonly PlannedOutput[];
+  /** A table that reaches this size is closed, and its range continues in another one. */
+  readonly tableBytesMax: number;
+  /**
+   * First file number of the outputs. `numbersCount` numbers from here on are reserved for this
+   * job.
+   */
+  readonly numbersFrom: number;
+  readonly numbersCount: number;
+  readonly moves: ValueMoves;
+  /**
+   * Tables of this level and deeper ones are compressed. The others will soon be read and
+   * rewritten.
+   */
+  readonly compressedFromLevel: number;
+  /** Entries that these drops hide are left out. */
+  readonly drops: readonly Drop[];
+  /** `drops` contains all drops up to this sequence. */
+  readonly droppedUpTo: number;
+}
 
 export interface Outputs {
   /** In the order of their keys. */
@@ -25,7 +49,7 @@ export interface Outputs {
 
 export class OutputTables {
   readonly #disk: Disk;
-  readonly #job: CompactionJob;
+  readonly #job: OutputOrder;
   readonly #drops: DropMap;
   readonly #mover: ValueMover;
   readonly #stripper: ExpiryStripper;
@@ -41,7 +65,7 @@ export class OutputTables {
   /** Number of entries that were filtered out. */
   dropped = 0;
 
-  constructor(disk: Disk, job: CompactionJob, stripper: ExpiryStripper) {
+  constructor(disk: Disk, job: OutputOrder, stripper: ExpiryStripper) {
     this.#disk = disk;
     this.#job = job;
     this.#drops = NO_DROPS.with(job.drops);

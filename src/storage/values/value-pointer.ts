@@ -4,7 +4,7 @@
 // table uses it, and the rest of its records is garbage.
 //
 //   pointer   file number varint · offset varint · length of the piece varint ·
-//             length of the value varint · expiry varint, 0 for none; tables of format 3 may lack it
+//             length of the value varint · expiry varint, 0 for none; not in format 3
 //   uses      number of files varint · use*                            ascending by file
 //   use       file number varint · values varint · bytes varint
 

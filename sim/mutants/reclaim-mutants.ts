@@ -1,0 +1,54 @@
+// Mutants of the local removal of dead bytes: stubs, their horizon, estimates and rewrites.
+
+import type { Mutant } from './mutant.ts';
+
+export const RECLAIM_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'values are stripped by the clock of the node alone',
+    file: 'src/node/expiry/expiry-horizon.ts',
+    text: 'time.majorityMs() - graceMs',
+    becomes: 'time.wallMs() - graceMs',
+  },
+  {
+    name: 'a stub keeps the expiry of its value',
+    file: 'src/causality/expired-values.ts',
+    text: 'expiresAt: STUB_EXPIRY, value: NO_VALUE',
+    becomes: 'value: NO_VALUE',
+  },
+  {
+    name: 'the intent of a transaction is stripped',
+    file: 'src/causality/expired-values.ts',
+    text: 'return expiresAt > STUB_EXPIRY &&',
+    becomes: 'return expiresAt >= STUB_EXPIRY &&',
+  },
+  {
+    name: 'a stub forgets the context of its key',
+    file: 'src/causality/expired-values.ts',
+    text: 'return { context: object.context, siblings };',
+    becomes: 'return { context: [], siblings: [] };',
+  },
+  {
+    name: 'values are stripped before their expiry is published',
+    file: 'src/replication/replica/ended-keys.ts',
+    text: '    return untilMs;\n',
+    becomes: '    return Number.POSITIVE_INFINITY;\n',
+  },
+  {
+    name: 'a rewrite keeps the entries of its masks as removals',
+    file: 'src/storage/compaction/compaction-job.ts',
+    text: 'entry.value === MASKED ? undefined : outputs.add(entry)',
+    becomes: 'outputs.add(entry)',
+  },
+  {
+    name: 'a pointer forgets the expiry of its value',
+    file: 'src/storage/values/value-pointer.ts',
+    text: 'writer.varint(expiresAt === NEVER ? 0 : expiresAt);',
+    becomes: 'writer.varint(0);',
+  },
+  {
+    name: 'an idle flush leaves the current log segment',
+    file: 'src/storage/log-structured-engine.ts',
+    text: '    this.#log.append([], 0);\n',
+    becomes: '',
+  },
+];

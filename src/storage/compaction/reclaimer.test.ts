@@ -1,0 +1,254 @@
+// The engine frees dead bytes on its own. The simulated machine runs the jobs of a node, so the
+// values are objects.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ByteWriter } from '../../base/bytes.ts';
+import { crc32 } from '../../base/checksum.ts';
+import { actorOf } from '../../causality/dot.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
+import { EMPTY_OBJECT, writeSibling } from '../../causality/siblings.ts';
+import type { Engine, Reader } from '../engine.ts';
+import { runJob as flush } from '../flush-job.ts';
+import { type EngineOptions, openEngine } from '../open-engine.ts';
+import { writePiece } from '../sstable/piece.ts';
+import {
+  decodeFooter,
+  decodeProperties,
+  encodeFooter,
+  encodeProperties,
+  FOOTER_BYTES,
+  payloadOf,
+} from '../sstable/sstable-format.ts';
+import { tableName } from '../table-entry.ts';
+import { decodeManifest, encodeManifest, MANIFEST_NAME } from '../tables/manifest.ts';
+import { at, OWNER, TestServer } from '../test-engine.ts';
+import { runJob as compaction } from './compaction-job.ts';
+
+const KIB = 1024;
+const OPTIONS: EngineOptions = {
+  memtableBytesMax: 64 * KIB,
+  segmentBytesMax: 64 * KIB,
+  tableBytesTarget: 64 * KIB,
+  largeValueBytes: 4 * KIB,
+};
+const [SMALL, LARGE] = [1_000, 5_000];
+const DATA_BYTES = 400 * KIB;
+const NEVER = 0;
+
+/** Incompressible bytes that depend only on `seed`. */
+function noise(seed: number, length: number): Buffer {
+  const words = new Int32Array(length / 4);
+  for (let i = 0, x = seed + 1; i < words.length; i++) {
+    x = Math.imul(x ^ (x >>> 15), 0x2c1b3c6d) + i;
+    words[i] = x;
+  }
+  return Buffer.from(words.buffer);
+}
+
+/** An engine whose horizon is the time of the simulation. */
+class Store {
+  readonly server = new TestServer();
+  engine!: Engine;
+  isClockKnown = true;
+
+  static async opened(): Promise<Store> {
+    const store = new Store();
+    await store.restart();
+    return store;
+  }
+
+  get nowMs(): number {
+    return 1_000 + Math.floor(this.server.world.nowMs);
+  }
+
+  get diskBytes(): number {
+    return this.server.machine.directory.usedBytes();
+  }
+
+  async restart(options = OPTIONS): Promise<void> {
+    this.engine = await this.server.restart(options);
+    this.engine.setExpiryHorizon(() => (this.isClockKnown ? this.nowMs : 0));
+  }
+
+  /** Writes one sibling for each expiry, or a tombstone if `bytes` is 0. */
+  async write(key: number, bytes: number, ...expiries: number[]): Promise<void> {
+    const object = expiries.reduce((known, expiresAt, index) => {
+      const facts = { dot: { actor: actorOf(index + 1, 1), counter: 1 }, time: 1, expiresAt };
+      return writeSibling(known, [], {
+        ...facts,
+        isTombstone: bytes === 0,
+        value: noise(key, bytes),
+      });
+    }, EMPTY_OBJECT);
+    const put = { ...placeOf(key), kind: 'put', value: encodeObject(object), growth: 0 } as const;
+    await this.server.settle(this.engine.write([put]).durable);
+  }
+
+  /** Returns the keys. Every twentieth value does not expire. */
+  async fill(bytes: number, expiresAt: number): Promise<number[]> {
+    const keys = Array.from({ length: DATA_BYTES / bytes }, (_, key) => key);
+    for (const key of keys) await this.write(key, bytes, isKept(key) ? NEVER : expiresAt);
+    return keys;
+  }
+
+  async valuesOf(key: number, reader: Reader = this.engine): Promise<Buffer[]> {
+    const stored = await this.server.settle(Promise.resolve(reader.get(placeOf(key))));
+    ok(stored !== undefined, 'the context of a key stays');
+    return decodeObject(stored.value).siblings.map(({ value }) => value);
+  }
+
+  async expectOnlyKept(keys: readonly number[], bytes: number): Promise<void> {
+    ok(this.diskBytes < DATA_BYTES / 5, `${this.diskBytes} bytes are left`);
+    for (const key of keys.filter(isKept)) deepEqual(await this.valuesOf(key), [noise(key, bytes)]);
+  }
+
+  rest(ms: number): Promise<void> {
+    return this.server.world.runFor(ms);
+  }
+}
+
+const isKept = (key: number) => key % 20 === 0;
+const placeOf = (key: number) => at(`key:${key}`, (key * 7_919) % 16_384);
+
+for (const bytes of [SMALL, LARGE]) {
+  test(`values of ${bytes} bytes expire on an idle engine after a restart`, async () => {
+    const store = await Store.opened();
+    const keys = await store.fill(bytes, store.nowMs + 60_000);
+    await store.rest(30_000);
+    await store.restart();
+    await store.rest(20_000);
+    ok(store.diskBytes > DATA_BYTES);
+    deepEqual(await store.valuesOf(1), [noise(1, bytes)]);
+    await store.rest(20_000);
+    await store.expectOnlyKept(keys, bytes);
+    deepEqual(await store.valuesOf(1), [Buffer.alloc(0)]);
+    ok(store.engine.stats().expiredBytesStripped > 0.9 * DATA_BYTES);
+  });
+
+  test(`tombstones free values of ${bytes} bytes, but not under a snapshot`, async () => {
+    const store = await Store.opened();
+    const keys = await store.fill(bytes, NEVER);
+    const snapshot = store.engine.snapshot();
+    for (const key of keys) if (!isKept(key)) await store.write(key, 0, NEVER);
+    await store.rest(40_000);
+    deepEqual(await store.valuesOf(1, snapshot), [noise(1, bytes)]);
+    snapshot.release();
+    await store.rest(1_000);
+    await store.restart();
+    await store.expectOnlyKept(keys, bytes);
+    for (const key of keys) if (!isKept(key)) equal((await store.valuesOf(key))[0]?.length, 0);
+  });
+
+  test(`sessions of ${bytes} bytes take at most three times their live data`, async () => {
+    const store = await Store.opened();
+    const [ttlMs, liveBytes] = [30_000, 200 * KIB];
+    const pauseMs = (ttlMs * bytes) / liveBytes;
+    let key = 0;
+    for (const endMs = store.nowMs + 5 * ttlMs; store.nowMs < endMs; key++) {
+      await store.write(key, bytes, store.nowMs + ttlMs);
+      await store.rest(pauseMs);
+      const { tableBytes, valueFileBytes } = store.engine.stats();
+      ok(tableBytes + valueFileBytes <= 3 * liveBytes, `${tableBytes} + ${valueFileBytes} bytes`);
+    }
+    const { compactionBytesWritten } = store.engine.stats();
+    ok(compactionBytesWritten < 5 * key * bytes, `compactions wrote ${compactionBytesWritten}`);
+  });
+}
+
+test('nothing expires while the horizon is unknown, and live data is left alone', async () => {
+  const store = await Store.opened();
+  store.isClockKnown = false;
+  await store.fill(SMALL, store.nowMs);
+  await store.rest(40_000);
+  const { compactions, flushes } = store.engine.stats();
+  await store.rest(600_000);
+  deepEqual(
+    [store.engine.stats().compactions, store.engine.stats().flushes],
+    [compactions, flushes],
+  );
+  deepEqual(await store.valuesOf(1), [noise(1, SMALL)]);
+});
+
+test('the log of an idle engine is freed, however large its memtable may be', async () => {
+  const store = new Store();
+  await store.restart({
+    ...OPTIONS,
+    memtableBytesMax: 2 * DATA_BYTES,
+    segmentBytesMax: 2 * DATA_BYTES,
+  });
+  const keys = await store.fill(LARGE, store.nowMs + 2_000);
+  await store.rest(30_000);
+  const { logBytes, logSegments } = store.engine.stats();
+  ok(logBytes < 100 && logSegments === 1, `${logBytes} bytes in ${logSegments} segments`);
+  await store.restart();
+  for (const key of keys.filter(isKept)) deepEqual(await store.valuesOf(key), [noise(key, LARGE)]);
+});
+
+test('siblings of a large object go one by one', async () => {
+  const store = await Store.opened();
+  const startMs = store.nowMs;
+  for (let key = 0; key < 10; key++) {
+    await store.write(key, LARGE, startMs + 40_000, startMs + 80_000, NEVER);
+  }
+  const lengths = async () => (await store.valuesOf(0)).map(({ length }) => length);
+  await store.rest(30_000);
+  await store.restart();
+  await store.rest(30_000);
+  deepEqual(await lengths(), [0, LARGE, LARGE]);
+  await store.rest(40_000);
+  deepEqual(await lengths(), [0, 0, LARGE]);
+});
+
+test('a small disk takes many times its size in values that expire', async () => {
+  const store = new Store();
+  store.server.machine.directory.setCapacity(1_024 * KIB);
+  await store.restart({});
+  for (let key = 0; key < 600; key++) {
+    await store.write(key, LARGE, store.nowMs + 2_000);
+    await store.rest(250);
+  }
+});
+
+test('tables of format 3 are read, and their dead bytes go too', async () => {
+  const store = new Store();
+  const { server } = store;
+  // Without the filter of a node, samples and pointers know of no expiry.
+  const jobs = { flush, compaction };
+  store.engine = await server.settle(openEngine(server.machine.boot(jobs), OWNER, OPTIONS));
+  const keys = await store.fill(SMALL, store.nowMs + 1_000);
+  await store.rest(40_000);
+  await server.settle(store.engine.close());
+  const manifest = decodeManifest(server.bytesOf(MANIFEST_NAME));
+  const tables = [];
+  for (const { info } of manifest.tables) {
+    const bytes = asFormat3(server.bytesOf(tableName(info.number)), info.number);
+    await server.replace(tableName(info.number), bytes);
+    tables.push({ info: { ...info, bytes: bytes.length }, isSuspect: false });
+  }
+  await server.replace(MANIFEST_NAME, encodeManifest({ ...manifest, tables }));
+  await store.restart();
+  deepEqual(await store.valuesOf(1), [noise(1, SMALL)]);
+  await store.rest(10_000);
+  await store.expectOnlyKept(keys, SMALL);
+});
+
+/** The same table without its sample. It has no pointers. */
+function asFormat3(table: Buffer, number: number): Buffer {
+  const layout = decodeFooter(table.subarray(-FOOTER_BYTES), number, table.length);
+  const offset = table.length - FOOTER_BYTES - layout.propertiesBytes;
+  const properties = decodeProperties(
+    payloadOf(table.subarray(offset, -FOOTER_BYTES), number, offset),
+  );
+  const piece = new ByteWriter();
+  writePiece(
+    piece,
+    encodeProperties({ ...properties, sample: undefined }),
+    { number, offset },
+    false,
+  );
+  const footer = encodeFooter({ ...layout, propertiesBytes: piece.length }, number);
+  footer.writeUInt32BE(3, 24);
+  footer.writeUInt32BE(crc32(footer.subarray(0, 28)), 28);
+  return Buffer.concat([table.subarray(0, offset), piece.view(), footer]);
+}
