@@ -1,5 +1,5 @@
 // The encoding of the fields of the messages that replicas exchange in the background: comparisons,
-// purge rounds and flushes. message-codec.ts encodes their kinds.
+// purge rounds, flushes and moves of slots. message-codec.ts encodes their kinds.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -19,6 +19,8 @@ import type {
   BeginFlushRequest,
   BucketsRequest,
   CompareRequest,
+  CopyPosition,
+  CopyRequest,
   FingerprintedPart,
   FlushRequest,
   KeysRequest,
@@ -28,6 +30,8 @@ import type {
   RaiseRequest,
   Reply,
   SlotAt,
+  TopologyRequest,
+  Watermarks,
 } from './messages.ts';
 import type { PurgeReply, PurgeRequest, SlotKey, SlotWatermark } from './purge-messages.ts';
 
@@ -275,6 +279,102 @@ export function writeFlushPosition(w: ByteWriter, reply: Position): void {
 export function readFlushPosition(r: ByteReader): Position {
   return { kind: 'position', token: r.u32(), last: readDot(r) };
 }
+
+// Slots that move.
+
+type MoveRequest = CopyRequest | TopologyRequest;
+type MoveReply = Extract<Reply, { kind: 'watermarks' | 'copies' | 'topology' }>;
+
+const NO_BYTES = Buffer.alloc(0);
+
+export function writeMoveRequest(w: ByteWriter, request: MoveRequest): void {
+  if (request.kind === 'copy-slots') {
+    w.u8(request.keyspace);
+    writeCopyPosition(w, request.from);
+    w.u16(request.toSlot);
+    return;
+  }
+  w.varint(request.epoch);
+  w.bytes(request.topology ?? NO_BYTES);
+}
+
+export function readMoveRequest(r: ByteReader, kind: MoveRequest['kind']): MoveRequest {
+  if (kind === 'copy-slots') {
+    return { kind, keyspace: readKeyspace(r), from: readCopyPosition(r), toSlot: readSlot(r) };
+  }
+  return { kind, epoch: r.varint(), topology: readOptionalBytes(r) };
+}
+
+export function writeMoveReply(w: ByteWriter, reply: MoveReply): void {
+  switch (reply.kind) {
+    case 'watermarks':
+      writeWatermarks(w, reply);
+      return;
+    case 'copies':
+      w.bytes(reply.items);
+      w.u8(reply.next === undefined ? 0 : 1);
+      if (reply.next !== undefined) writeCopyPosition(w, reply.next);
+      return;
+    case 'topology':
+      w.varint(reply.epoch);
+      w.varint(reply.taken);
+      w.bytes(reply.topology ?? NO_BYTES);
+      w.bytes(reply.handedOver);
+      w.u8(reply.keepsForOthers ? 1 : 0);
+      w.varint(reply.incarnation);
+      return;
+  }
+}
+
+export function readMoveReply(r: ByteReader, kind: MoveReply['kind']): MoveReply {
+  switch (kind) {
+    case 'watermarks':
+      return {
+        kind,
+        watermarks: readMany(r, (each) => ({ slot: readSlot(each), watermark: readVector(each) })),
+        whole: readVector(r),
+        rebuilding: readMany(r, readSlot),
+      };
+    case 'copies':
+      return { kind, items: r.bytes(), next: r.u8() === 0 ? undefined : readCopyPosition(r) };
+    case 'topology': {
+      const [epoch, taken, topology] = [r.varint(), r.varint(), readOptionalBytes(r)];
+      const handedOver = r.bytes();
+      if (![0, SLOT_COUNT / 8].includes(handedOver.length)) throw badBytes('no set of slots');
+      const keepsForOthers = r.u8() === 1;
+      const incarnation = r.varint();
+      return { kind, epoch, taken, topology, handedOver, keepsForOthers, incarnation };
+    }
+  }
+}
+
+function writeWatermarks(w: ByteWriter, reply: Watermarks): void {
+  w.varint(reply.watermarks.length);
+  for (const { slot, watermark } of reply.watermarks) {
+    w.u16(slot);
+    writeVector(w, watermark);
+  }
+  writeVector(w, reply.whole);
+  w.varint(reply.rebuilding.length);
+  for (const slot of reply.rebuilding) w.u16(slot);
+}
+
+function writeCopyPosition(w: ByteWriter, { slot, after }: CopyPosition): void {
+  w.u16(slot);
+  w.u8(after === undefined ? 0 : 1);
+  if (after !== undefined) w.bytes(after);
+}
+
+function readCopyPosition(r: ByteReader): CopyPosition {
+  return { slot: readSlot(r), after: r.u8() === 0 ? undefined : r.bytes() };
+}
+
+function readOptionalBytes(r: ByteReader): Buffer | undefined {
+  const bytes = r.bytes();
+  return bytes.length === 0 ? undefined : bytes;
+}
+
+// Fields of many messages.
 
 export function writeSlotAt(w: ByteWriter, at: SlotAt): void {
   w.u8(at.keyspace);

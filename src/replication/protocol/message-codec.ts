@@ -14,6 +14,8 @@ import {
   readComparison,
   readFlushPosition,
   readKeyspace,
+  readMoveReply,
+  readMoveRequest,
   readPurgeReply,
   readPurgeRequest,
   readRoundRequest,
@@ -21,6 +23,8 @@ import {
   writeCompared,
   writeComparison,
   writeFlushPosition,
+  writeMoveReply,
+  writeMoveRequest,
   writePurgeReply,
   writePurgeRequest,
   writeRoundRequest,
@@ -33,17 +37,7 @@ import {
   writeDecreeRequest,
 } from './decree-messages.ts';
 import { readCoordinatedMany, writeCoordinatedMany } from './forwarded-items.ts';
-import type {
-  CopyPosition,
-  ItemsRequest,
-  KeyAt,
-  Listing,
-  OtherCopy,
-  Reply,
-  Request,
-  Sent,
-  Watermarks,
-} from './messages.ts';
+import type { ItemsRequest, KeyAt, Listing, OtherCopy, Reply, Request, Sent } from './messages.ts';
 import {
   readGetOutcome,
   readLevel,
@@ -173,7 +167,6 @@ export const BATCH_REPLIES = (['stored-many', 'compared-many', 'kept-many'] as c
   REPLY_KINDS.indexOf(kind),
 );
 
-const NO_BYTES = Buffer.alloc(0);
 const CHANGES = ['put', 'delete', 'expire', 'edit', 'put-all'] as const;
 const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
 /**
@@ -239,13 +232,8 @@ export function writeRequest(w: ByteWriter, request: Request): void {
       w.raw(request.slots);
       return;
     case 'copy-slots':
-      w.u8(request.keyspace);
-      writeCopyPosition(w, request.from);
-      w.u16(request.toSlot);
-      return;
     case 'exchange-topology':
-      w.varint(request.epoch);
-      w.bytes(request.topology ?? NO_BYTES);
+      writeMoveRequest(w, request);
       return;
     case 'store-many':
     case 'compare-many':
@@ -269,11 +257,7 @@ export function writeRequest(w: ByteWriter, request: Request): void {
       writeJointCopies(w, request);
       return;
     case 'coordinate-together':
-      w.varint(request.sentMs);
-      w.u32(request.retrier ?? 0);
-      w.u8(request.keyspace);
-      w.text(request.home ?? '');
-      writeItems(w, request.items);
+      writeTransaction(w, request);
       return;
     case 'ask-terms':
     case 'learn-key':
@@ -299,6 +283,17 @@ function writeItemsRequest(
   if (request.sentMs !== undefined) w.varint(request.sentMs);
   if (request.target !== undefined) w.u32(request.target);
   w.bytes(request.items);
+}
+
+function writeTransaction(
+  w: ByteWriter,
+  request: Extract<Request, { kind: 'coordinate-together' }>,
+): void {
+  w.varint(request.sentMs);
+  w.u32(request.retrier ?? 0);
+  w.u8(request.keyspace);
+  w.text(request.home ?? '');
+  writeItems(w, request.items);
 }
 
 function writeJointCopies(
@@ -367,14 +362,8 @@ export function readRequest(r: ByteReader): Request {
     case 'read-watermarks':
       return { kind, keyspace: readKeyspace(r), slots: r.raw(SLOT_COUNT / 8) };
     case 'copy-slots':
-      return {
-        kind,
-        keyspace: readKeyspace(r),
-        from: readCopyPosition(r),
-        toSlot: readSlot(r),
-      };
     case 'exchange-topology':
-      return { kind, epoch: r.varint(), topology: readOptionalBytes(r) };
+      return readMoveRequest(r, kind);
     case 'store-many':
     case 'compare-many':
     case 'keep-many':
@@ -488,20 +477,9 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
       writeDecreeReply(w, reply);
       return;
     case 'watermarks':
-      writeWatermarks(w, reply);
-      return;
     case 'copies':
-      w.bytes(reply.items);
-      w.u8(reply.next === undefined ? 0 : 1);
-      if (reply.next !== undefined) writeCopyPosition(w, reply.next);
-      return;
     case 'topology':
-      w.varint(reply.epoch);
-      w.varint(reply.taken);
-      w.bytes(reply.topology ?? NO_BYTES);
-      w.bytes(reply.handedOver);
-      w.u8(reply.keepsForOthers ? 1 : 0);
-      w.varint(reply.incarnation);
+      writeMoveReply(w, reply);
       return;
     case 'server-says':
       w.bytes(reply.answer);
@@ -576,22 +554,9 @@ export function readReply(r: ByteReader): Reply {
     case 'birth':
       return readDecreeReply(r, kind);
     case 'watermarks':
-      return {
-        kind,
-        watermarks: readMany(r, (each) => ({ slot: readSlot(each), watermark: readVector(each) })),
-        whole: readVector(r),
-        rebuilding: readMany(r, readSlot),
-      };
     case 'copies':
-      return { kind, items: r.bytes(), next: r.u8() === 0 ? undefined : readCopyPosition(r) };
-    case 'topology': {
-      const [epoch, taken, topology] = [r.varint(), r.varint(), readOptionalBytes(r)];
-      const handedOver = r.bytes();
-      if (![0, SLOT_COUNT / 8].includes(handedOver.length)) throw badBytes('no set of slots');
-      const keepsForOthers = r.u8() === 1;
-      const incarnation = r.varint();
-      return { kind, epoch, taken, topology, handedOver, keepsForOthers, incarnation };
-    }
+    case 'topology':
+      return readMoveReply(r, kind);
     case 'server-says':
       return { kind, answer: r.bytes() };
     case 'terms':
@@ -608,17 +573,6 @@ export function readReply(r: ByteReader): Reply {
   }
 }
 
-function writeWatermarks(w: ByteWriter, reply: Watermarks): void {
-  w.varint(reply.watermarks.length);
-  for (const { slot, watermark } of reply.watermarks) {
-    w.u16(slot);
-    writeVector(w, watermark);
-  }
-  writeVector(w, reply.whole);
-  w.varint(reply.rebuilding.length);
-  for (const slot of reply.rebuilding) w.u16(slot);
-}
-
 export function writeOthers(w: ByteWriter, others: readonly OtherCopy[]): void {
   w.varint(others.length);
   for (const { index, context } of others) {
@@ -629,11 +583,6 @@ export function writeOthers(w: ByteWriter, others: readonly OtherCopy[]): void {
 
 export function readOthers(r: ByteReader): OtherCopy[] {
   return readMany(r, (each) => ({ index: each.varint(), context: readVector(each) }));
-}
-
-function readOptionalBytes(r: ByteReader): Buffer | undefined {
-  const bytes = r.bytes();
-  return bytes.length === 0 ? undefined : bytes;
 }
 
 function readVersionReply(r: ByteReader): Reply {
@@ -768,16 +717,6 @@ function writePosition(w: ByteWriter, position: KeyPosition): void {
 
 function readPosition(r: ByteReader): KeyPosition {
   return { slot: readSlot(r), hash: r.u32() };
-}
-
-function writeCopyPosition(w: ByteWriter, { slot, after }: CopyPosition): void {
-  w.u16(slot);
-  w.u8(after === undefined ? 0 : 1);
-  if (after !== undefined) w.bytes(after);
-}
-
-function readCopyPosition(r: ByteReader): CopyPosition {
-  return { slot: readSlot(r), after: r.u8() === 0 ? undefined : r.bytes() };
 }
 
 function writeOptionalVector(w: ByteWriter, vector: VersionVector | undefined): void {

@@ -27,8 +27,8 @@ export interface PurgeCounters {
 
 const NEVER = Number.POSITIVE_INFINITY;
 const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
-/** After so many keys, which take a few milliseconds, other work runs. */
-const STEP_KEYS = 1_000;
+/** After so many keys, which take about two milliseconds, other work runs. */
+const STEP_KEYS = 500;
 const DISK_READS_AT_ONCE = 32;
 
 /** The work for one round. */
