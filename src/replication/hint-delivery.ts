@@ -8,13 +8,14 @@
 import { ByteReader } from '../base/bytes.ts';
 import { messageOf } from '../base/errors.ts';
 import { readVersion } from '../causality/object-format.ts';
-import { EMPTY_VECTOR, type VersionVector } from '../causality/version-vector.ts';
+import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../causality/version-vector.ts';
 import type { Timer } from '../host/host.ts';
 import { PacedWindow } from './anti-entropy/paced-window.ts';
 import type { ReplicationContext } from './context.ts';
-import { type Answer, answerOf, type MemberIndex } from './protocol/cluster-view.ts';
+import type { Answer, MemberIndex } from './protocol/cluster-view.ts';
 import type { Keyspace } from './protocol/keyspace.ts';
 import type { Hint } from './replica/hint-book.ts';
+import { StoreBatches } from './write/store-batches.ts';
 
 /** Time between two checks whether a target is back. */
 const IDLE_MS = 500;
@@ -25,6 +26,7 @@ const SLOW_MS = 50;
 
 export class HintDelivery {
   readonly #context: ReplicationContext;
+  readonly #batches: StoreBatches;
   readonly #window = new PacedWindow();
   /** Targets that failed to answer in this pass. The next pass tries them again. */
   readonly #unwell = new Set<MemberIndex>();
@@ -36,6 +38,7 @@ export class HintDelivery {
 
   constructor(context: ReplicationContext) {
     this.#context = context;
+    this.#batches = new StoreBatches(context);
   }
 
   /** How many hints are left, without those that their targets can only take after an update. */
@@ -127,6 +130,7 @@ export class HintDelivery {
         await replica.delivered(hint, [EMPTY_VECTOR], undefined);
         return;
       }
+      const sent = readVersion(new ByteReader(object)).context;
       const contexts: VersionVector[] = [];
       for (const member of members) {
         const fromMs = clock.monotonicMs();
@@ -138,10 +142,11 @@ export class HintDelivery {
           else this.#unwell.add(member);
           return;
         }
-        contexts.push(answer.context);
+        // The answer to a batch names only what the member knows beyond the copy.
+        contexts.push(mergeVectors(sent, answer.context));
       }
       // This node alone holds the slot.
-      if (members.length === 0) contexts.push(readVersion(new ByteReader(object)).context);
+      if (members.length === 0) contexts.push(sent);
       await replica.delivered(hint, contexts, this.#others(keyspace, hint));
     } catch (error) {
       for (const member of members) this.#unwell.add(member);
@@ -149,9 +154,13 @@ export class HintDelivery {
     }
   }
 
+  /** The copies of one tick travel in one message. */
   #send({ at }: Hint, member: MemberIndex, object: Buffer): Promise<Answer> {
-    const { peers, requestMs } = this.#context;
-    return answerOf(peers, member, { ...at, kind: 'store-copy', object }, requestMs);
+    const request = { ...at, kind: 'store-copy', object } as const;
+    const budgetMs = this.#context.requestMs;
+    return new Promise((resolve) => {
+      this.#batches.ask([member], { request, budgetMs, onAnswer: (_, answer) => resolve(answer) });
+    });
   }
 
   /**
