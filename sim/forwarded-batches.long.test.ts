@@ -227,6 +227,73 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
   });
 });
 
+test('a node without a copy reads what a quorum has durably, and repairs what differs', async (t) => {
+  const rig = await Rig.start(6);
+  const { cluster, n1, world } = rig;
+  const { key, coordinator: first } = await rig.findForwarded();
+  const others = rig.holdersOf(key).filter((name) => name !== first);
+  const put = (value: string) => {
+    const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
+    return cluster
+      .node(others[0] as string)
+      ?.write({ keyspace: LATEST, key: Buffer.from(key), change });
+  };
+  const get = async () => {
+    const pipeline = new PlainPipeline(n1);
+    assert.ok(pipeline.get(LATEST, key));
+    await world.settle(pipeline.done());
+    return pipeline.answers[0] as PlainAnswer;
+  };
+
+  await t.test('with the context and the dot that a single read gets', async () => {
+    const single = await world.settle(n1.get({ keyspace: LATEST, key: Buffer.from(key) }));
+    const answer = await get();
+    assert.ok(answer.kind === 'corrected' && answer.outcome.kind === 'found');
+    assert.ok(single.kind === 'found');
+    assert.deepEqual(answer.outcome.context, single.context);
+    assert.deepEqual(answer.outcome.values, single.values);
+    assert.equal(answer.outcome.receipt.nodes.length, 2);
+  });
+
+  await t.test('not the value of a replica that has missed a write', async () => {
+    world.network.setLink(others[0] as string, first, { delayMsMin: 300 });
+    assert.equal((await world.settle(put('second')))?.kind, 'ok');
+    assert.equal(resultOf(await get()), 'second');
+    world.network.setLink(others[0] as string, first, {});
+    await world.runFor(2_000);
+  });
+
+  await t.test('not a value that no disk has yet', async () => {
+    const disks = rig.holdersOf(key).map((name) => world.node(name).directory);
+    for (const disk of disks) disk.setPace({ syncMs: 500 });
+    const fromMs = world.nowMs;
+    const writing = put('third');
+    await world.runFor(10);
+    assert.equal(resultOf(await get()), 'third');
+    assert.ok(world.nowMs - fromMs > 100, `${world.nowMs - fromMs} ms`);
+    await world.settle(writing);
+    for (const disk of disks) disk.setPace({ syncMs: 1 });
+    await world.runFor(5_000);
+  });
+
+  await t.test('not the absence on replicas that have lost their disks', async () => {
+    const [kept, ...wiped] = rig.holdersOf(key).toReversed() as [string, ...string[]];
+    for (const name of wiped) {
+      cluster.crash(name);
+      world.node(name).wipeDisk();
+      world.network.setLink(kept, name, { delayMsMin: 150 });
+    }
+    world.network.setLink(kept, 'n1', { delayMsMin: 150 });
+    await world.settle(Promise.all(wiped.map((name) => cluster.start(name))));
+    await world.runUntil(() => wiped.every((name) => cluster.wouldAsk('n1', name)));
+    let reads = 0;
+    while (!cluster.isRebuilt() && reads++ < 10) {
+      assert.match(resultOf(await get()), /^(third|no-answer)$/);
+    }
+    assert.ok(reads > 0);
+  });
+});
+
 test('while a replica is down, its fallbacks get batches with hints, and count', async () => {
   const rig = await Rig.start(6, { keyspaces: [{ ...DEFAULT_KEYSPACE, w: 3 }] });
   const { cluster, world } = rig;
@@ -244,25 +311,49 @@ test('while a replica is down, its fallbacks get batches with hints, and count',
     await rig.expectAll('a');
   });
   assert.equal(rig.countHints(), affected.length);
-  // The hints were durable when they were confirmed.
-  const others = cluster.names.filter((name) => name !== 'n2' && name !== 'n1');
-  await rig.putAll('b');
-  for (const name of others) cluster.crash(name);
-  await world.settle(Promise.all(others.map((name) => cluster.start(name))));
-  await world.runFor(3_000);
-  assert.equal(rig.countHints(), affected.length);
   // A single write chooses the same fallback.
   for (const key of affected.slice(0, 30)) {
-    const change = { kind: 'put', value: Buffer.from('b'), expiresAt: 0 } as const;
+    const change = { kind: 'put', value: Buffer.from('a'), expiresAt: 0 } as const;
     const writing = rig.n1.write({ keyspace: LATEST, key: Buffer.from(key), change });
     const outcome = await world.settle(Promise.resolve(writing));
     assert.deepEqual(outcome.kind === 'ok' && outcome.receipt.fallbacks, fallbacksOfBatch.get(key));
   }
+  const countBatches = () => {
+    return cluster.running().reduce((sum, node) => sum + node.metrics().peers.batchesSent, 0);
+  };
+  const batchesBefore = countBatches();
   await world.settle(cluster.start('n2'));
   await world.runUntil(() => rig.countHints() === 0);
+  const batches = countBatches() - batchesBefore;
+  assert.ok(batches > 0 && batches < affected.length / 2, `${batches} batches of hints`);
   await world.runFor(1_000);
   for (const node of cluster.running()) await rig.warmUp(node);
-  await rig.inBatches(() => rig.expectAll('b', cluster.node('n2')));
+  await rig.inBatches(() => rig.expectAll('a', cluster.node('n2')));
+});
+
+test('a batch counts a fallback only with durable hints, and prefers a slow primary', async () => {
+  const rig = await Rig.start(4);
+  const { cluster, n1, world } = rig;
+  const key = KEYS.find((each) => !rig.holdersOf(each).includes('n4')) as string;
+  const put = async () => {
+    const pipeline = new PlainPipeline(n1);
+    const fromMs = world.nowMs;
+    assert.ok(pipeline.put(LATEST, key, 'v'));
+    await world.settle(pipeline.done());
+    const names = writtenIn(pipeline.answers[0]).receipt.nodes.map((id) => cluster.nameOf(id));
+    return { names: names.toSorted(), tookMs: world.nowMs - fromMs };
+  };
+  cluster.crash('n2');
+  await world.runUntil(() => !cluster.wouldAsk('n1', 'n2'));
+  await rig.warmUp();
+  world.network.setLink('n1', 'n3', { delayMsMin: 50 });
+  assert.deepEqual((await put()).names, ['n1', 'n3', 'n4']);
+  world.network.setLink('n1', 'n3', { delayMsMin: 900 });
+  const impatient = await put();
+  assert.deepEqual(impatient.names, ['n1', 'n4']);
+  assert.ok(impatient.tookMs < 300, `${impatient.tookMs} ms`);
+  world.node('n4').directory.setPace({ syncMs: 1e9 });
+  assert.deepEqual((await put()).names, ['n1', 'n3']);
 });
 
 test('a fallback that refuses a batch is replaced by the next, or by local hints', async () => {

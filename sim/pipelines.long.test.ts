@@ -40,10 +40,17 @@ function disturb(world: SimWorld, cluster: SimCluster): () => void {
   };
 }
 
-for (const seed of [1, 2]) {
+/** With six nodes half of the requests are forwarded, and fallbacks replace crashed nodes. */
+const RUNS = [
+  { seed: 1, nodes: 3 },
+  { seed: 2, nodes: 3 },
+  { seed: 3, nodes: 6 },
+];
+
+for (const { seed, nodes } of RUNS) {
   test(`pipelines read what they wrote, and nothing that was replaced: seed ${seed}`, async () => {
     const world = new SimWorld(seed);
-    const cluster = new SimCluster(world, 3, { storage: {} });
+    const cluster = new SimCluster(world, nodes, { storage: {} });
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
     await world.runUntil(() => cluster.isRebuilt());
     const history = new History();
@@ -61,6 +68,10 @@ for (const seed of [1, 2]) {
     await world.settle(readWitness.finish());
     assert.deepEqual(history.violations, []);
     const { getsConfirmed, getsRepeated, putsConfirmed, putsResumed } = history.plainAnswers;
+    if (nodes > 3) {
+      const counts = cluster.running().map((node) => node.plain.counters.batched.forwarded);
+      assert.ok(counts.reduce((sum, count) => sum + count) > 200, `${counts} were forwarded`);
+    }
     assert.ok(getsConfirmed > 500 && getsRepeated > 100, `${getsConfirmed}, ${getsRepeated} gets`);
     assert.ok(putsConfirmed > 500 && putsResumed > 50, `${putsConfirmed}, ${putsResumed} puts`);
   });

@@ -1,6 +1,7 @@
 // All mutants, by the part of the product that they change.
 
 import { BATCH_MUTANTS } from './batch-mutants.ts';
+import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { LINEAR_MUTANTS } from './linear-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
@@ -16,6 +17,7 @@ import { TRANSACTION_MUTANTS } from './transaction-mutants.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...BATCH_MUTANTS,
+  ...FORWARD_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...LINEAR_MUTANTS,
   ...MOVE_MUTANTS,

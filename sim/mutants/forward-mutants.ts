@@ -1,0 +1,77 @@
+// Mutants of the batches for keys that a node does not hold, for fallbacks, and for moving slots.
+
+import type { Mutant } from './mutant.ts';
+
+const BATCH = 'src/replication/batch';
+
+export const FORWARD_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a forwarded request does not wait for the earlier write of its client',
+    file: `${BATCH}/plain-forwarder.ts`,
+    text: '    lanes.set(lane, batch);\n',
+    becomes: '',
+    nodes: 6,
+  },
+  {
+    name: 'forwarded requests overtake a put that their coordinator declined',
+    file: `${BATCH}/forward-responder.ts`,
+    text: '(blocked ??= new Set()).add(key.slot);',
+    becomes: 'blocked = undefined;',
+    nodes: 6,
+  },
+  {
+    name: 'a forwarded put that may have arrived is sent again',
+    file: `${BATCH}/forwarded-batch.ts`,
+    text: "if (answer.kind === 'lost') return answer.wasSent;",
+    becomes: "if (answer.kind === 'lost') return false;",
+    nodes: 6,
+  },
+  {
+    name: 'a direct read does not compare the versions of its replicas',
+    file: `${BATCH}/direct-reads.ts`,
+    text: 'if (!read.add(this.#options.member, entry)) continue;',
+    becomes: 'if (!read.add(this.#options.member, entry)) read.missing -= 1;',
+    nodes: 6,
+  },
+  {
+    name: 'a direct read shows a copy that is not durable',
+    file: `${BATCH}/read-responder.ts`,
+    text: 'if (sequence > this.#lastSequence) this.#lastSequence = sequence;',
+    becomes: '',
+    nodes: 6,
+  },
+  {
+    name: 'a replica that is being rebuilt answers direct reads',
+    file: `${BATCH}/read-responder.ts`,
+    text: ' && !this.#context.rebuild.isRebuilding(at);',
+    becomes: ';',
+    nodes: 6,
+  },
+  {
+    name: 'a fallback confirms a batch of hints before it is durable',
+    file: `${BATCH}/store-hints.ts`,
+    text: '    await replica.whenKept(configured, merged);\n',
+    becomes: '',
+    nodes: 6,
+  },
+  {
+    name: 'the slots of a batch have different fallbacks',
+    file: `${BATCH}/replica-sets.ts`,
+    text: '[primaries, other, absent, fallbacks]',
+    becomes: '[primaries, other, absent]',
+    nodes: 6,
+  },
+  {
+    name: 'a batch counts a fallback although a slow primary could give the copy',
+    file: `${BATCH}/put-batch.ts`,
+    text: 'if (!quorum.mayDoWithoutFallbacks()) this.#confirm();',
+    becomes: 'if (quorum.fallbacks.length >= 0) this.#confirm();',
+    nodes: 6,
+  },
+  {
+    name: 'a batch of a moving slot needs a quorum on one side only',
+    file: `${BATCH}/replica-sets.ts`,
+    text: ', ...amongOnly(needThere, other.primaries)];',
+    becomes: '];',
+  },
+];
