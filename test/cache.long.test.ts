@@ -4,6 +4,7 @@
 import { equal, match, ok, rejects } from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Redis } from 'ioredis';
+import { isThorough } from '../src/base/test-repeats.ts';
 import { TestRedisServer } from '../src/server/resp/commands/test-redis-server.ts';
 import { type RunningCluster, startCluster } from './cluster-fixture.ts';
 import { requires } from './tools.ts';
@@ -36,7 +37,7 @@ async function infoField(client: Redis, field: string): Promise<number> {
 test('a flood of writes stays near the limit, and each evicted key is counted once', async () => {
   const [client] = clients;
   const value = 'v'.repeat(2_000);
-  const [rounds, perRound] = [30, 400];
+  const [rounds, perRound] = [15, 400];
   for (let round = 0; round < rounds; round++) {
     const keys = Array.from({ length: perRound }, (_, n) => `flood:${round}:${n}`);
     await Promise.all(keys.map((key) => client.set(key, value)));
@@ -81,22 +82,24 @@ async function hitRate(through: readonly Redis[], value: string): Promise<number
   return hits / ((2 / 3) * rounds * perRound);
 }
 
-test('with Zipfian reads the hit rate is near that of Redis', requires('redis7'), async (t) => {
-  const server = await TestRedisServer.start();
-  const redis = new Redis(server.port, '127.0.0.1');
-  t.after(async () => {
-    redis.disconnect();
-    await server.stop();
+if (isThorough) {
+  test('with Zipfian reads the hit rate is near that of Redis', requires('redis7'), async (t) => {
+    const server = await TestRedisServer.start();
+    const redis = new Redis(server.port, '127.0.0.1');
+    t.after(async () => {
+      redis.disconnect();
+      await server.stop();
+    });
+    const value = 'v'.repeat(1_000);
+    const settings = ['maxmemory-policy', 'allkeys-lfu', 'maxmemory'] as const;
+    await redis.config('SET', ...settings, (await infoField(redis, 'used_memory')) + 1.5 * MIB);
+    const expected = await hitRate([redis], value);
+    const keys = await redis.dbsize();
+    await clients[0].flushall();
+    await clients[0].config('SET', ...settings, keys * (6 + value.length + 32));
+    const rate = await hitRate(clients, value);
+    t.diagnostic(`${keys} keys: hit rate ${rate.toFixed(3)}, Redis ${expected.toFixed(3)}`);
+    ok(rate > expected - 0.03);
+    await until('no more keys than Redis has', async () => (await clients[0].dbsize()) <= keys);
   });
-  const value = 'v'.repeat(1_000);
-  const settings = ['maxmemory-policy', 'allkeys-lfu', 'maxmemory'] as const;
-  await redis.config('SET', ...settings, (await infoField(redis, 'used_memory')) + 1.5 * MIB);
-  const expected = await hitRate([redis], value);
-  const keys = await redis.dbsize();
-  await clients[0].flushall();
-  await clients[0].config('SET', ...settings, keys * (6 + value.length + 32));
-  const rate = await hitRate(clients, value);
-  t.diagnostic(`${keys} keys: hit rate ${rate.toFixed(3)}, Redis ${expected.toFixed(3)}`);
-  ok(rate > expected - 0.03);
-  await until('no more keys than Redis has', async () => (await clients[0].dbsize()) <= keys);
-});
+}

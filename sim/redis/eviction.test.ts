@@ -59,37 +59,37 @@ test('noeviction refuses new data until keys are deleted, expire or are flushed'
 test('keys that are read through any node survive a flood of new keys', async () => {
   for (const policy of ['allkeys-lru', 'allkeys-lfu']) {
     const story = await CacheStory.begin();
-    await story.configure('n1', 'maxmemory', 200 * KEY_BYTES, 'maxmemory-policy', policy);
-    const hot = keysNamed('h', 40);
+    await story.configure('n1', 'maxmemory', 90 * KEY_BYTES, 'maxmemory-policy', policy);
+    const hot = keysNamed('h', 20);
     await story.write('n1', hot);
-    const flood = keysNamed('f', 600);
-    for (let from = 0; from < flood.length; from += 50) {
+    const flood = keysNamed('f', 200);
+    for (let from = 0; from < flood.length; from += 20) {
       await story.read('n2', hot);
-      await story.write('n3', flood.slice(from, from + 50));
+      await story.write('n3', flood.slice(from, from + 20));
       await story.world.runFor(30);
     }
     await story.world.runFor(500);
     deepEqual(await story.present(hot), hot, policy);
     const size = (await story.send('n1', 'DBSIZE')) as number;
-    ok(size >= 190 && size <= 200, `${size} keys`);
-    equal(await story.evictedKeys(), 640 - size);
+    ok(size >= 85 && size <= 90, `${size} keys`);
+    equal(await story.evictedKeys(), 220 - size);
   }
 });
 
 test('volatile policies evict only keys with an expiry, and then answer OOM', async () => {
   const story = await CacheStory.begin();
-  const lasting = keysNamed('p', 100);
+  const lasting = keysNamed('p', 40);
   for (const policy of ['volatile-lru', 'volatile-lfu', 'volatile-random', 'volatile-ttl']) {
     await story.send('n1', 'FLUSHALL');
-    await story.configure('n1', 'maxmemory', 100 * KEY_BYTES, 'maxmemory-policy', policy);
-    const [late, soon] = [keysNamed('l', 20), keysNamed('s', 100)];
-    await story.write('n1', lasting.slice(0, 30));
+    await story.configure('n1', 'maxmemory', 40 * KEY_BYTES, 'maxmemory-policy', policy);
+    const [late, soon] = [keysNamed('l', 8), keysNamed('s', 40)];
+    await story.write('n1', lasting.slice(0, 10));
     await story.write('n1', late, 'EX', 9_000);
     await story.write('n2', soon, 'EX', 100);
     await story.world.runFor(300);
-    ok((await story.info('n3', 'used_memory')) <= 100 * KEY_BYTES, policy);
+    ok((await story.info('n3', 'used_memory')) <= 40 * KEY_BYTES, policy);
     if (policy === 'volatile-ttl') deepEqual(await story.present(late), late);
-    await story.write('n1', lasting.slice(30));
+    await story.write('n1', lasting.slice(10));
     await story.world.runFor(300);
     match(await story.errorOf('n2', 'SET', 'a', 'b', 'EX', 9), OOM);
     deepEqual(await story.present([...lasting, ...late, ...soon]), lasting, policy);

@@ -69,6 +69,8 @@ export class KeyEvictor {
     const { actor, replica, view } = this.#context;
     if (object === undefined || replica.learnContext(object.context) || actor.isStale) return false;
     if (view.leader(view.keyspace(victim.keyspace), victim.slot) !== view.self) return false;
+    // Another node has the keyspace as a linearizable one.
+    if (view.isOverruled(victim.keyspace)) return false;
     const facts = this.#facts;
     facts.key.pointAt(victim.key);
     describeObject(facts, object);

@@ -36,7 +36,7 @@ const OVERSHOOT_BYTES_MIN = MIB;
 /** Evictions in one turn of the event loop, and batches of them that may be unconfirmed. */
 const BATCH_KEYS = 512;
 const BATCHES_IN_FLIGHT = 8;
-/** Candidates are forgotten after this time, because better ones may have been written since. */
+/** Older candidates are dropped when eviction resumes, since better ones may have been written. */
 const CANDIDATE_MS = 1_000;
 /** Work of one step of measuring (SlotLedger.measure), and the pause after it. */
 const STEP_WORK = 16_384;
@@ -121,9 +121,18 @@ export class LimitedKeys {
 
   /** Whether writes have outrun eviction. */
   get isFarAbove(): boolean {
+    return this.#exceedsOvershoot(1);
+  }
+
+  /** Whether eviction must start before the next regular exchange, or writes will have to wait. */
+  get isUrgent(): boolean {
+    return !this.#isWorking && this.#limit.policy !== 'noeviction' && this.#exceedsOvershoot(1 / 4);
+  }
+
+  #exceedsOvershoot(share: number): boolean {
     const { bytes } = this.#limit;
     const overshoot = Math.max(OVERSHOOT_BYTES_MIN, bytes * OVERSHOOT_SHARE);
-    return bytes > 0 && this.usedBytes > bytes + overshoot;
+    return bytes > 0 && this.usedBytes > bytes + share * overshoot;
   }
 
   /**
@@ -228,11 +237,15 @@ export class LimitedKeys {
     const { clock, log } = this.#context;
     this.#isWorking = true;
     try {
+      const chosenMs = this.#candidates.at(-1)?.chosenMs ?? 0;
+      if (clock.monotonicMs() - chosenMs > CANDIDATE_MS) this.#candidates = [];
+      // Keys that were just read through other nodes must not look idle.
+      if (this.#excessBytes(false) > 0) await this.#dependencies.refresh();
       let isEvicting = false;
       for (;;) {
         const needsRoom = this.#excessBytes(isEvicting) > 0;
         const isDue = clock.monotonicMs() >= this.#measureDueMs;
-        const needsSample = needsRoom && !this.#hasCandidates();
+        const needsSample = needsRoom && this.#candidates.length === 0;
         const hasMoreToMeasure = (isDue || needsSample) && (await this.#measureStep());
         if (hasMoreToMeasure && !needsRoom) await this.#pause(STEP_PAUSE_MS);
         else if (!needsRoom) return;
@@ -275,19 +288,12 @@ export class LimitedKeys {
     return hasExpired ? 'expired' : 'unknown';
   }
 
-  #hasCandidates(): boolean {
-    const next = this.#candidates.at(-1);
-    return next !== undefined && this.#context.clock.monotonicMs() - next.chosenMs < CANDIDATE_MS;
-  }
-
-  /** Returns whether it is worth going on. Throws as Engine.write, and OVERLOADED. */
+  /** Returns whether it is worth going on. Rejects as Engine.write. */
   async #evictBatch(): Promise<boolean> {
-    const { evictor, refresh, table } = this.#dependencies;
+    const { evictor, table } = this.#dependencies;
     const limit = this.#limit;
-    // Keys that were just read through other nodes must not look idle.
-    await refresh();
     if (this.#excessBytes(true) <= 0) return false;
-    if (!this.#hasCandidates()) {
+    if (this.#candidates.length === 0) {
       this.#candidates = await this.#sampler.sample([...this.#ledgers.values()], limit, table());
     }
     if (this.#limit !== limit) this.#candidates = [];

@@ -291,6 +291,7 @@ export class SizeLimits implements Limits, SizeListener {
   #note(keys: LimitedKeys, { keyspace, slot }: { keyspace: KeyspaceNumber; slot: Slot }): void {
     keys.note(keyspace, slot, this.#before, this.#after);
     this.#exchange.noteActivity();
+    if (this.#after.bytes > 0 && keys.isUrgent) this.#exchange.refresh();
   }
 
   async #awaitEviction(keys: LimitedKeys): Promise<KvorumError | undefined> {

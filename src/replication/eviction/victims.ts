@@ -23,6 +23,7 @@ export interface Candidate extends KeyAt {
 const SAMPLE_WORK = 16_384;
 /** Slots with large values or many tombstones take more work, since a sample needs this many. */
 const SAMPLE_KEYS_MIN = 256;
+const CUTOFF_MARGIN = 1.25;
 /** Bounds the memory for one slot with very many keys. */
 const CANDIDATES_MAX = 4_096;
 
@@ -49,6 +50,7 @@ export class VictimSampler {
     const positions = SLOT_COUNT * ledgers.length;
     const chosenMs = clock.monotonicMs();
     const rankOf = this.#ranking(policy, table);
+    const wanted = (keys: number) => Math.min(CANDIDATES_MAX, Math.ceil(keys / samples));
     let found: Candidate[] = [];
     let rankMax = Number.POSITIVE_INFINITY;
     let [keys, work, workAtPause] = [0, 0, 0];
@@ -63,12 +65,13 @@ export class VictimSampler {
         if (!isEvictable(policy, facts)) return;
         keys += 1;
         const rank = rankOf(facts);
-        if (rank >= rankMax) return;
+        if (rank > rankMax) return;
         const { hash, bytes, writtenMs } = facts;
         const key = Buffer.from(facts.key.view());
         found.push({ keyspace, slot, key, hash, bytes, writtenMs, chosenMs, rank });
-        if (found.length < 2 * CANDIDATES_MAX) return;
-        found = lowest(found, CANDIDATES_MAX);
+        if (keys !== SAMPLE_KEYS_MIN && found.length < 2 * CANDIDATES_MAX) return;
+        // The first keys tell which ranks have a chance, so that the others need not be copied.
+        found = lowest(found, wanted(keys * CUTOFF_MARGIN));
         rankMax = (found.at(-1) as Candidate).rank;
       });
       work += measured instanceof Promise ? await measured : measured;
@@ -76,7 +79,7 @@ export class VictimSampler {
       workAtPause = work;
       await new Promise<void>((resolve) => void clock.after(0, resolve));
     }
-    return lowest(found, Math.min(CANDIDATES_MAX, Math.ceil(keys / samples))).reverse();
+    return lowest(found, wanted(keys)).reverse();
   }
 
   /** Ranks refer to the moment at which the sample began, however long it takes. */
