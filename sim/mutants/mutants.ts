@@ -3,6 +3,7 @@
 import { BATCH_MUTANTS } from './batch-mutants.ts';
 import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
+import { EVICTION_MUTANTS } from './eviction-mutants.ts';
 import { LINEAR_MUTANTS } from './linear-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
@@ -19,6 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BATCH_MUTANTS,
   ...FORWARD_MUTANTS,
   ...CAUSALITY_MUTANTS,
+  ...EVICTION_MUTANTS,
   ...LINEAR_MUTANTS,
   ...MOVE_MUTANTS,
   ...QUORUM_MUTANTS,

@@ -1,0 +1,38 @@
+// Mutants of size limits and eviction.
+
+import type { Mutant } from './mutant.ts';
+
+const EVICTION = 'src/replication/eviction';
+
+export const EVICTION_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'an eviction is ordered by the present time',
+    file: `${EVICTION}/evict-key.ts`,
+    text: 'turn.writeNow(EARLIEST_TIME, DELETE, { mayDerive })',
+    becomes: 'turn.writeNow(replica.nextTime(), DELETE, { mayDerive: false })',
+  },
+  {
+    name: 'eviction ignores reads through other nodes',
+    file: `${EVICTION}/size-limits.ts`,
+    text: 'else this.#exchange.queueAccess(member, hash);',
+    becomes: '',
+  },
+  {
+    name: 'a volatile policy evicts keys without an expiry',
+    file: `${EVICTION}/victims.ts`,
+    text: "(policy !== 'noeviction' && expiresAt !== 0)",
+    becomes: "policy !== 'noeviction'",
+  },
+  {
+    name: 'expired keys are reported as used space',
+    file: `${EVICTION}/limited-keys.ts`,
+    text: 'ledger.dropExpired(STEP_WORK);',
+    becomes: 'ledger.dropExpired(0);',
+  },
+  {
+    name: 'maxmemory evicts from a linearizable or added keyspace',
+    file: `${EVICTION}/size-limits.ts`,
+    text: 'context.keyspaces.filter(sharesSizeLimit)',
+    becomes: 'context.keyspaces',
+  },
+];
