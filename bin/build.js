@@ -30,7 +30,7 @@ const DECLARATIONS = [
  * Matches `new URL('./x.ts', import.meta.url)`, which names a module for a worker thread or for the
  * browser, or another file that the browser gets.
  */
-const FILE_URL = /new URL\('(\.[^']+\.(?:ts|html|css|wasm))', import\.meta\.url\)/g;
+const FILE_URL = /new URL\('(\.[^']+\.(?:ts|html|css))', import\.meta\.url\)/g;
 
 /** Imported where they are used: as globals they are getters, which are called for each use. */
 const GLOBALS = { Buffer: ['node:buffer', 'Buffer'] };

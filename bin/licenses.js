@@ -6,7 +6,6 @@ import { join } from 'node:path';
 
 const LICENSE_FILE = /^(licen[cs]e|notice|copying)/i;
 const PACKAGE_FOLDER = /^.*[\\/]node_modules[\\/](@[^\\/]+[\\/])?[^\\/]+/;
-const LUA = new URL('../src/server/resp/scripts/lua/LICENSE', import.meta.url);
 const LINE = `\n${'─'.repeat(80)}\n\n`;
 
 /** For packages that name this licence without its text. */
@@ -31,7 +30,7 @@ CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE SOFTWARE.`;
 export function licensesOf(modules) {
   const folders = new Set(modules.flatMap((path) => PACKAGE_FOLDER.exec(path)?.[0] ?? []));
   const title = 'The program of Kvorum contains these packages, each under its own licence.\n';
-  return [title, ...[...folders].sort().map(licenseOf), readFileSync(LUA, 'utf8')].join(LINE);
+  return [title, ...[...folders].sort().map(licenseOf)].join(LINE);
 }
 
 function licenseOf(folder) {

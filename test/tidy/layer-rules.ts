@@ -45,6 +45,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: 'src/base/', may: [], why: 'small tools without an opinion about databases' },
   { folder: 'src/host/', may: ['src/base/'], why: 'the machine knows nothing of the database' },
   { folder: 'src/access/', may: ['src/base/'], why: 'pure: what a user may do, not who asks' },
+  { folder: 'src/lua/', may: [], why: 'pure: a language, which knows nothing of the database' },
   { folder: 'src/causality/', may: ['src/base/'], why: 'pure, and of no concern to its siblings' },
   { folder: 'src/ring/', may: ['src/base/'], why: 'pure: who is alive is an argument' },
   { folder: 'src/membership/', may: ['src/base/'], why: 'pure: gossip is messages in and out' },
@@ -73,6 +74,7 @@ export const LAYERS: readonly Layer[] = [
       'src/access/',
       'src/node/store.ts', // the narrow interface of a node; it names the types of lower layers
       'src/node/metrics.ts',
+      'src/lua/lua.ts', // the language of scripts
       ...HOST_SEAM, // Clock and Log
       'src/host/cheap-sockets.ts', // for the sockets that it accepts
       'src/ring/slot.ts', // Redis Cluster clients ask for the slot of a key

@@ -11,6 +11,7 @@ import { type Finding, isTestMaterial, matches, type SourceFile } from './source
 const PURE: readonly string[] = [
   'src/access/',
   'src/causality/',
+  'src/lua/',
   'src/membership/',
   'src/ring/',
   'src/base/lz4.ts',

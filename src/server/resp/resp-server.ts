@@ -26,7 +26,7 @@ import { SAMPLE_MS } from './rate-meter.ts';
 import type { Reply } from './reply.ts';
 import { CommandNameCache } from './resp-parser.ts';
 import { runCommand } from './run-command.ts';
-import { answerAboutScripts } from './scripts/script-questions.ts';
+import { handleScriptRequest } from './scripts/script-requests.ts';
 import { Scripts } from './scripts/scripts.ts';
 import {
   freshCounters,
@@ -158,7 +158,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.settings = new SharedSettings(this, options.store, options.clock);
     servers.answerWith((question) => {
       return (
-        answerAboutScripts(this.scripts, question) ??
+        handleScriptRequest(this.scripts, question) ??
         this.settings.answer(question) ??
         answerAboutClients(this, options.store, question) ??
         answerQuestion(this, question)

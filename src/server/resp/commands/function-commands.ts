@@ -8,8 +8,8 @@ import { dumpOfLibraries, librariesIn } from '../rdb/dump.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../reply.ts';
 import { checkTotalBytes, type Library, LibraryError } from '../scripts/libraries.ts';
 import type { FindCommand } from '../scripts/script-calls.ts';
-import { killEverywhere, strangersToLibraries } from '../scripts/script-questions.ts';
-import type { Running } from '../scripts/slow-scripts.ts';
+import { findNodesWithoutLibraries, killEverywhere } from '../scripts/script-requests.ts';
+import type { RunningJob } from '../scripts/slow-scripts.ts';
 import { integer64 } from './key-access.ts';
 import {
   CATEGORIES,
@@ -185,11 +185,11 @@ function librariesOf({ server, store }: Call): readonly Library[] {
 
 /** Has the cluster decide a change. Rejects with what it throws. */
 async function change({ store }: Call, next: ChangeLibraries): Promise<Reply> {
-  const strangers = await strangersToLibraries(store);
-  if (strangers.length === 0) return changeReply(await store.changeLibraries(next), 'functions');
+  const oldNodes = await findNodesWithoutLibraries(store);
+  if (oldNodes.length === 0) return changeReply(await store.changeLibraries(next), 'functions');
   const what = 'an earlier release, which knows no functions, or no answer; nothing was changed';
   const fix = '(Update these nodes first, or try again.)';
-  return replyOf('BAD_OPTION', `${strangers.join(', ')}: ${what} ${fix}`);
+  return replyOf('BAD_OPTION', `${oldNodes.join(', ')}: ${what} ${fix}`);
 }
 
 async function answering(run: () => Promise<Reply>): Promise<Reply> {
@@ -265,12 +265,12 @@ function stats(call: Call): Reply {
   ]);
 }
 
-function runningReply({ order, forMs }: Running): Reply {
-  const name = order.functionName ?? '';
-  const words = [...order.keys, ...order.args].map((word) => Buffer.from(word));
+function runningReply({ job, forMs }: RunningJob): Reply {
+  const name = job.functionName ?? '';
+  const words = [...job.keys, ...job.args].map((word) => Buffer.from(word, 'latin1'));
   return map([
     ['name', name],
-    ['command', ['FCALL', name, String(order.keys.length), ...words]],
+    ['command', ['FCALL', name, String(job.keys.length), ...words]],
     ['duration_ms', Math.round(forMs)],
   ]);
 }

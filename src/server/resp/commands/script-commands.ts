@@ -15,19 +15,15 @@ import { HeldEvents } from '../events/keyspace-events.ts';
 import { missingInScript } from '../missing-commands.ts';
 import { error, OK, type Reply } from '../reply.ts';
 import { runScript, type ScriptJob } from '../scripts/run-script.ts';
+import { ScriptAborted } from '../scripts/script-aborted.ts';
 import { notCompiled, type Script, scriptOf } from '../scripts/script-cache.ts';
-import {
-  CROSS_SLOT,
-  type FindCommand,
-  ScriptEnded,
-  unknownCommand,
-} from '../scripts/script-calls.ts';
+import { CROSS_SLOT, type FindCommand, unknownCommand } from '../scripts/script-calls.ts';
 import {
   forgetEverywhere,
   killEverywhere,
   learnScripts,
   loadEverywhere,
-} from '../scripts/script-questions.ts';
+} from '../scripts/script-requests.ts';
 import type { Scripts } from '../scripts/scripts.ts';
 import { atomically } from '../transactions/attempts.ts';
 import { StagedStore } from '../transactions/staged-store.ts';
@@ -49,9 +45,9 @@ export function keys(access: string, notes?: string): KeySpec {
 }
 
 export const MAY_WRITE =
-  'We cannot tell how the keys will be used so we assume the worst, RW and UPDATE';
+  'The script decides what it does with these keys, so each counts as read and updated';
 export const MAY_READ =
-  'We cannot tell how the keys will be used so we assume the worst, RO and ACCESS';
+  'The script may return the value of any of these keys, so each counts as read';
 
 /** `find`: how scripts find the commands that they call. */
 export function scriptCommands(find: FindCommand): CommandEntry[] {
@@ -202,7 +198,7 @@ type Added = Script | { readonly refused: Reply };
 function addScript(scripts: Scripts, text: Buffer, isLoaded: boolean): Added {
   const script = scriptOf(Buffer.from(text), isLoaded);
   if (typeof script === 'string') return { refused: error(`ERR ${script}`) };
-  const wrong = scripts.whatIsWrongWith(script);
+  const wrong = scripts.findSyntaxError(script);
   if (wrong !== undefined) return { refused: notCompiled(wrong) };
   return scripts.known.add(script) ? script : { refused: FULL };
 }
@@ -282,7 +278,7 @@ async function inOnePiece(call: Call, find: FindCommand, job: ScriptJob): Promis
       finish: (reply) => reply,
     });
   } catch (thrown) {
-    if (!(thrown instanceof ScriptEnded)) throw thrown;
+    if (!(thrown instanceof ScriptAborted)) throw thrown;
     return thrown.reply;
   }
 }
@@ -300,7 +296,7 @@ async function inTransaction(
     events.release();
     return reply;
   } catch (thrown) {
-    if (!(thrown instanceof ScriptEnded)) throw thrown;
+    if (!(thrown instanceof ScriptAborted)) throw thrown;
     undo();
     return thrown.reply;
   }

@@ -1,13 +1,14 @@
-// The libraries of functions. The cluster keeps their texts in its topology, as it keeps its users:
-// so they are durable, the same on all nodes, and known to who joins. This finds their functions.
+// Function libraries. The cluster keeps their texts in its topology, as it keeps its users, so they
+// are durable, equal on all nodes, and known to nodes that join. This file finds their functions.
 
 import { printable } from '../../../base/byte-text.ts';
-import type { Log } from '../../../host/host.ts';
-import { isError, type Reply } from '../reply.ts';
-import { LOG_LEVELS, type ScriptHost, sha1Of } from './lua-machine.ts';
-import { replyOfScript } from './lua-values.ts';
-import { FUNCTION_FLAGS, type Script } from './script-cache.ts';
-import type { Scripts } from './scripts.ts';
+import type { Clock, Log } from '../../../host/host.ts';
+import { type FunctionDeclaration, INVALID_NAME } from './function-registry.ts';
+import { BudgetExceeded, InlineBudget } from './inline-budget.ts';
+import { type Script, sha1Of } from './script-cache.ts';
+import { type CompiledScripts, listFunctions } from './script-engine.ts';
+import type { LogLevel, ScriptHost } from './script-host.ts';
+import { toBuffer, ValueLimitError } from './script-values.ts';
 
 export interface Library {
   readonly name: string;
@@ -22,51 +23,54 @@ export interface LibraryFunction {
   readonly script: Script;
 }
 
-/** What is wrong with a library, or with a change of them. */
+/** A library, or a change of the libraries, is invalid. */
 export class LibraryError extends Error {}
 
-/** All of them together: each topology carries them. */
+/** The limit for all libraries together, because every topology carries them. */
 const LIBRARIES_BYTES_MAX = 256 * 1024;
-/** About 50 ms for the first part of a library, which every call of a function repeats. */
-const LOAD_TICKS_MAX = 100;
-const BAD_NAME =
-  'Library names can only contain letters, numbers, or underscores(_) and must be at least one ' +
-  'character long';
-
-/** Name, description and flags of a function, as the machine lists it. */
-type Registered = readonly [Buffer, Buffer | null, readonly Buffer[]];
+/**
+ * Counted work limits the top-level code of a library, so that all nodes accept the same libraries.
+ * The time limit of Redis applies in addition.
+ */
+const LOAD_MS_MAX = 500;
+/** The size limit above already bounds the work of parsing a library. */
+const PARSE_LIMITS = { memoryBytesMax: 2 ** 30, onWork() {} };
 
 export class Libraries {
-  readonly #scripts: Scripts;
+  readonly #compiled: CompiledScripts;
+  readonly #clock: Clock;
+  readonly #log: Log;
   #texts: readonly string[] = [];
   #byText = new Map<string, Library>();
   #functions = new Map<string, LibraryFunction>();
 
-  constructor(scripts: Scripts) {
-    this.#scripts = scripts;
+  constructor(compiled: CompiledScripts, clock: Clock, log: Log) {
+    this.#compiled = compiled;
+    this.#clock = clock;
+    this.#log = log;
   }
 
-  /** The libraries with these texts, which the cluster has decided. */
+  /** The libraries with these texts, which the cluster has committed. */
   list(texts: readonly string[]): readonly Library[] {
-    this.#follow(texts);
+    this.#update(texts);
     return [...this.#byText.values()];
   }
 
-  /** The name counts in any case, as in Redis. */
+  /** Function names are case-insensitive, as in Redis. */
   find(texts: readonly string[], name: string): LibraryFunction | undefined {
-    this.#follow(texts);
+    this.#update(texts);
     return this.#functions.get(name.toLowerCase());
   }
 
-  #follow(texts: readonly string[]): void {
+  #update(texts: readonly string[]): void {
     if (texts === this.#texts) return;
-    this.#byText = new Map(texts.map((text) => [text, this.#decided(text)]));
+    this.#byText = new Map(texts.map((text) => [text, this.#committedLibrary(text)]));
     const functions = [...this.#byText.values()].flatMap((library) => library.functions);
     this.#functions = new Map(functions.map((each) => [each.name.toLowerCase(), each]));
     this.#texts = texts;
   }
 
-  #decided(text: string): Library {
+  #committedLibrary(text: string): Library {
     const known = this.#byText.get(text);
     if (known !== undefined) return known;
     const bytes = Buffer.from(text, 'latin1');
@@ -74,74 +78,74 @@ export class Libraries {
       return this.read(bytes);
     } catch (thrown) {
       if (!(thrown instanceof LibraryError)) throw thrown;
-      // Its first part did not fail where it was loaded, so it depends on chance or time.
-      this.#scripts.log.warn('library not read', { why: thrown.message });
-      return { name: nameIn(bytes), text: bytes, functions: [] };
+      // Its top-level code succeeded on the node that loaded it, so it depends on the time.
+      this.#log.warn('library not read', { why: thrown.message });
+      return { name: parseName(bytes), text: bytes, functions: [] };
     }
   }
 
   /** Throws LibraryError. */
   read(text: Buffer): Library {
     checkTotalBytes(text.length);
-    const name = nameIn(text);
+    const name = parseName(text);
     const script: Script = {
       ...{ sha: sha1Of(text), text, luaFrom: text.indexOf('\n'), functionName: '', flags: [] },
       ...{ isLoaded: true, isSlow: false },
     };
-    const wrong = this.#scripts.whatIsWrongWith(script);
-    if (wrong !== undefined) throw new LibraryError(`Error compiling function: ${wrong}`);
-    const functions = this.#registered(script).map(([named, description, flags]) => {
-      const functionName = String(named);
-      const own = FUNCTION_FLAGS.filter((flag) => flags.some((each) => String(each) === flag));
-      const runs = { ...script, functionName, flags: ['shebang', ...own] };
-      return { name: functionName, description, flags: own, script: runs };
-    });
+    const functions = this.#load(script).map(({ name: functionName, description, flags }) => ({
+      name: functionName,
+      description: description === undefined ? null : toBuffer(description),
+      flags,
+      script: { ...script, functionName, flags: ['shebang', ...flags] },
+    }));
     if (functions.length === 0) throw new LibraryError('No functions registered');
     return { name, text, functions };
   }
 
-  #registered(script: Script): readonly Registered[] {
-    const machine = this.#scripts.machineWith(script);
-    let reply: Reply;
+  #load(script: Script): readonly FunctionDeclaration[] {
+    const program = this.#compiled.compile(script, PARSE_LIMITS);
+    if (typeof program === 'string') throw new LibraryError(`Error compiling function: ${program}`);
+    let problem: string;
     try {
-      reply = replyOfScript(machine.functionsOf(script.sha, new LoadHost(this.#scripts.log)));
-    } catch {
-      // It took too long, or called itself too deeply.
-      this.#scripts.dropMachine();
-      throw new LibraryError('Error registering functions: ERR FUNCTION LOAD timeout');
+      const listed = listFunctions(program, new LoadHost(this.#clock, this.#log));
+      if (!('kind' in listed)) return listed;
+      problem = toBuffer(listed.text).toString();
+    } catch (thrown) {
+      if (!(thrown instanceof BudgetExceeded || thrown instanceof ValueLimitError)) throw thrown;
+      problem = 'ERR FUNCTION LOAD timeout';
     }
-    if (isError(reply)) throw new LibraryError(`Error registering functions: ${reply.text}`);
-    return reply as readonly Reply[] as readonly Registered[];
+    throw new LibraryError(`Error registering functions: ${problem}`);
   }
 
-  /** The texts with one more library, or another one of its name. Throws LibraryError. */
+  /** The texts with a library added, or replaced by name. Throws LibraryError. */
   with(texts: readonly string[], library: Library, mayReplace: boolean): readonly string[] {
-    const libraries = texts.map((text) => this.#decided(text));
+    const libraries = texts.map((text) => this.#committedLibrary(text));
     const others = libraries.filter(({ name }) => name !== library.name);
-    const place = libraries.findIndex(({ name }) => name === library.name);
-    if (place >= 0 && !mayReplace) {
+    const index = libraries.findIndex(({ name }) => name === library.name);
+    if (index >= 0 && !mayReplace) {
       throw new LibraryError(`Library '${library.name}' already exists`);
     }
     const namesOf = ({ functions }: Library) => functions.map(({ name }) => name.toLowerCase());
     const taken = new Set(others.flatMap(namesOf));
-    const twice = library.functions.find(({ name }) => taken.has(name.toLowerCase()));
-    if (twice !== undefined) throw new LibraryError(`Function ${twice.name} already exists`);
-    const changed = place < 0 ? [...libraries, library] : libraries.with(place, library);
+    const duplicate = library.functions.find(({ name }) => taken.has(name.toLowerCase()));
+    if (duplicate !== undefined)
+      throw new LibraryError(`Function ${duplicate.name} already exists`);
+    const changed = index < 0 ? [...libraries, library] : libraries.with(index, library);
     const all = changed.map(({ text }) => text.toString('latin1'));
     checkTotalBytes(all.reduce((sum, text) => sum + text.length, 0));
     return all;
   }
 }
 
-/** Throws LibraryError if all libraries together may not have so many bytes. */
+/** Throws LibraryError if this total size of all libraries exceeds the limit. */
 export function checkTotalBytes(bytes: number): void {
   if (bytes <= LIBRARIES_BYTES_MAX) return;
-  const most = `the limit is ${LIBRARIES_BYTES_MAX}`;
-  throw new LibraryError(`all libraries together would take ${bytes} bytes, and ${most}`);
+  const limit = `the limit is ${LIBRARIES_BYTES_MAX}`;
+  throw new LibraryError(`all libraries together would take ${bytes} bytes, and ${limit}`);
 }
 
 /** The name in the first line, `#!lua name=NAME`. Throws LibraryError. */
-function nameIn(text: Buffer): string {
+function parseName(text: Buffer): string {
   if (text.subarray(0, 2).toString('latin1') !== '#!') {
     throw new LibraryError('Missing library metadata');
   }
@@ -160,39 +164,36 @@ function nameIn(text: Buffer): string {
   }
   const [name] = names;
   if (name === undefined) throw new LibraryError('Library name was not given');
-  if (!/^\w+$/.test(name)) throw new LibraryError(BAD_NAME);
+  if (!/^\w+$/.test(name)) throw new LibraryError(INVALID_NAME);
   if (engine?.toLowerCase() !== 'lua')
     throw new LibraryError(`Engine '${printable(engine ?? '')}' not found`);
   return name;
 }
 
-/** The first part of a library can write to the log, and nothing else. */
-class LoadHost implements ScriptHost {
+/** The top-level code of a library can write to the log, and has no API for commands. */
+class LoadHost extends InlineBudget implements ScriptHost {
+  readonly #clock: Clock;
   readonly #log: Log;
-  #ticks = 0;
 
-  constructor(log: Log) {
+  constructor(clock: Clock, log: Log) {
+    super(clock, LOAD_MS_MAX);
+    this.#clock = clock;
     this.#log = log;
   }
 
   call(): never {
-    throw new Error('a library calls no commands');
+    throw new Error('a library cannot call commands while it is loaded');
   }
 
-  may(): undefined {
+  isAllowed(): undefined {
     return undefined;
   }
 
-  log(level: number, text: string): void {
-    this.#log[LOG_LEVELS[level] ?? 'info']('script-says', { text });
-  }
-
-  tick(): void {
-    this.#ticks += 1;
-    if (this.#ticks > LOAD_TICKS_MAX) throw new Error('a library takes long to load');
+  log(level: LogLevel, text: string): void {
+    this.#log[level]('script-says', { text });
   }
 
   seconds(): number {
-    return performance.now() / 1_000;
+    return this.#clock.monotonicMs() / 1_000;
   }
 }

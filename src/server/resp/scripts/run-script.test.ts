@@ -34,7 +34,7 @@ it('keys of two slots are refused, and nothing is written', async () => {
   assert.equal(await ask('EXISTS', 'a', 'b'), 0);
 });
 
-it('a script for Upstash runs, and one that needs a list hears that there are none', async () => {
+it('a script for Upstash runs, and the error for a missing command names it', async () => {
   assert.equal(await ask('EVAL', '#!lua flags=allow-key-locking\nreturn 1', '0'), 1);
   const push = `local rcall = redis.call
     rcall("SET", KEYS[1], 1)
@@ -44,7 +44,7 @@ it('a script for Upstash runs, and one that needs a list hears that there are no
   assert.match(String(await ask('EVAL', push, '2', 'a', 'b')), error, 'keys of several slots');
 });
 
-it('in a transaction a refused script takes back only itself', async () => {
+it('in a transaction a refused script undoes only its own writes', async () => {
   await ask('MULTI');
   await ask('SET', 'a', '1');
   await ask('EVAL', "redis.call('SET', 'a', 2) redis.call('SET', 'b', 2)", '1', 'a');
@@ -54,7 +54,7 @@ it('in a transaction a refused script takes back only itself', async () => {
   assert.equal(last, 2n);
 });
 
-it('a script without end goes to a thread, and SCRIPT KILL leaves nothing of it', async () => {
+it('an endless script moves to a thread, and SCRIPT KILL leaves nothing of it', async () => {
   const endless = "redis.call('SET', KEYS[1], 1) while true do pcall(error) end";
   const running = ask('EVAL', endless, '1', 'a');
   while ((await ask('SCRIPT', 'KILL')) !== '+OK') await new Promise((done) => setTimeout(done, 5));
@@ -72,7 +72,7 @@ it('SCRIPT KILL also ends the scripts that wait for a thread', async () => {
   for (const reply of await running) assert.match(String(reply), /^-ERR Script killed by user/);
 });
 
-it('a slow script calls commands, and gives what a fast one does', async () => {
+it('a slow script calls commands, and returns the same as a fast script', async () => {
   const script = `
     local before = redis.call('INCR', KEYS[1])
     for i = 1, 2e6 do before = before + 0 end
@@ -82,19 +82,19 @@ it('a slow script calls commands, and gives what a fast one does', async () => {
   assert.equal(await ask('GET', 'a'), '2');
 });
 
-/** Whether other clients get their turn while the script runs. */
-async function isPolite(...words: readonly string[]): Promise<boolean> {
+/** Whether other clients are served while the script runs. */
+async function yieldsToOthers(...words: readonly string[]): Promise<boolean> {
   let isOver = false;
   const running = ask('EVAL', ...words).finally(() => {
     isOver = true;
   });
   await new Promise(setImmediate);
-  const wasPolite = !isOver;
+  const hasYielded = !isOver;
   assert.equal(await running, 'done');
-  return wasPolite;
+  return hasYielded;
 }
 
-it('commands that take long do not hold up others', async () => {
+it('commands that take long do not block other clients', async () => {
   let nowMs = 0;
   client.server.clock = {
     ...client.server.clock,
@@ -104,29 +104,29 @@ it('commands that take long do not hold up others', async () => {
     },
   };
   const script = "for i = 1, 20 do redis.call('INCR', KEYS[1]) end return 'done'";
-  assert.equal(await isPolite(script, '1', 'a'), true);
+  assert.equal(await yieldsToOthers(script, '1', 'a'), true);
   assert.equal(await ask('GET', 'a'), '20');
 });
 
-it('digests of large texts do not hold up others', async () => {
+it('digests of large texts do not block other clients', async () => {
   const script = "local s = ('x'):rep(1e6) for i = 1, 80 do redis.sha1hex(s) end return 'done'";
-  assert.equal(await isPolite(script, '0'), true);
+  assert.equal(await yieldsToOthers(script, '0'), true);
 });
 
 it('large replies do not fill the memory', async () => {
   await ask('SET', 'a', 'x'.repeat(1_000_000));
   const script = "for i = 1, 18 do redis.call('GET', KEYS[1]) end return 'done'";
-  assert.equal(await isPolite(script, '1', 'a'), true);
+  assert.equal(await yieldsToOthers(script, '1', 'a'), true);
 });
 
-it('many keys that a script has not declared do not hold up others', async () => {
+it('many keys that a script has not declared do not block other clients', async () => {
   const script = "for i = 1, 340 do redis.call('INCR', '{a}' .. i) end return 'done'";
-  assert.equal(await isPolite(script, '0'), true);
+  assert.equal(await yieldsToOthers(script, '0'), true);
 });
 
-it('a long script does not hold up others, and says what is wrong with it', async () => {
+it('a long script does not block other clients, and reports its syntax error', async () => {
   const long = '-- '.padEnd(600_000, 'x');
-  assert.equal(await isPolite(`${long}\nreturn 'done'`, '0'), true);
+  assert.equal(await yieldsToOthers(`${long}\nreturn 'done'`, '0'), true);
   assert.match(String(await ask('EVAL', `${long}\nreturn (`, '0')), /^-ERR Error compiling .*:2:/);
 });
 
@@ -144,22 +144,22 @@ it('a script that was slow once is fast again', async () => {
     for i = 1, ARGV[1] do end
     for i = 1, 50 do redis.call('INCR', KEYS[1]) end
     return 'done'`;
-  assert.equal(await isPolite(script, '1', 'a', '5000000'), true);
-  await isPolite(script, '1', 'a', '1');
-  assert.equal(await isPolite(script, '1', 'a', '1'), false);
+  assert.equal(await yieldsToOthers(script, '1', 'a', '5000000'), true);
+  await yieldsToOthers(script, '1', 'a', '1');
+  assert.equal(await yieldsToOthers(script, '1', 'a', '1'), false);
 });
 
-it('messages leave when the script is written', async () => {
-  const heard: unknown[] = [];
-  const ear = { listening: undefined, push: (message: unknown) => heard.push(message) };
+it('messages are sent when the script commits', async () => {
+  const received: unknown[] = [];
+  const subscriber = { listening: undefined, push: (message: unknown) => received.push(message) };
   const patterns = { listening: undefined, push: () => undefined };
-  client.server.channels.join(ear, 'channels', Buffer.from('news'));
+  client.server.channels.join(subscriber, 'channels', Buffer.from('news'));
   client.server.channels.join(patterns, 'patterns', Buffer.from('n*'));
   const refused =
     "redis.call('PUBLISH', 'news', 'no') redis.call('GET', 'a') redis.call('GET', 'b')";
   await ask('EVAL', refused, '0');
   assert.equal(await ask('EVAL', "return redis.call('PUBLISH', 'news', 'yes')", '0'), 2);
-  assert.deepEqual(heard, [['message', Buffer.from('news'), Buffer.from('yes')]]);
+  assert.deepEqual(received, [['message', Buffer.from('news'), Buffer.from('yes')]]);
 });
 
 it('a user needs the rights to each command and key of a script', async () => {

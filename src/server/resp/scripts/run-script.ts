@@ -1,20 +1,30 @@
-// Runs a script on a staged store, as fast as it can be: on this thread, where the store answers at
-// once what it has read before.
+// Runs a script on a staged store. A short script runs synchronously on the server's thread, where
+// the store returns at once what it has read before.
 //
-// Now and then a command has to wait, such as one for a key that the script has not declared. Lua
-// cannot wait on this thread. So the script ends there, and begins again when the reply has come:
-// it gets the same replies and random numbers as before, up to this one. A script that takes too
-// long for this thread begins again on another (slow-scripts.ts).
+// A command may have to wait, for example for a key that the script has not declared. The run is
+// then abandoned, and the script restarts when the reply has arrived. It gets the same replies and
+// random numbers as before, so no command runs twice. A script that exceeds its budget on this
+// thread restarts in the same way on a worker thread (slow-scripts.ts).
 
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Call } from '../command.ts';
-import type { Reply } from '../reply.ts';
-import { LOG_LEVELS, type ScriptHost } from './lua-machine.ts';
-import { luaValueOf, replyOfScript } from './lua-values.ts';
-import { isLongText, type Script } from './script-cache.ts';
+import { error, type Reply } from '../reply.ts';
+import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
+import { ScriptAborted } from './script-aborted.ts';
+import { isLongText, notCompiled, type Script } from './script-cache.ts';
 import { type FindCommand, ScriptCalls } from './script-calls.ts';
-import { luaOf } from './scripts.ts';
-import type { SlowHost } from './slow-scripts.ts';
+import { runProgram, type ScriptInput, type ScriptSource } from './script-engine.ts';
+import type { LogLevel, ScriptHost } from './script-host.ts';
+import {
+  type Protocol,
+  type ScriptValue,
+  sizeOf,
+  toBuffer,
+  toReply,
+  toScriptValue,
+  ValueLimitError,
+} from './script-values.ts';
+import type { ThreadHost } from './slow-scripts.ts';
 
 export interface ScriptJob {
   readonly script: Script;
@@ -26,156 +36,129 @@ export interface ScriptJob {
   readonly isOutOfMemory?: boolean;
 }
 
-/**
- * About 50 ms, or some 40,000 commands, for which other clients wait. It is counted and not
- * measured, so that a busy machine does not make scripts slow.
- */
-const HERE_TICKS_MAX = 100;
-/** Commands on large values take longer than they count for, so the time has a limit as well. */
-const HERE_MS_MAX = 500;
-const HERE_BYTES_MAX = 32 * 1024 * 1024;
-/** The replies of a script are kept while it runs. */
+/** The replies to a script's commands are kept while it runs on the server's thread. */
 const REPLIES_BYTES_MAX = 16 * 1024 * 1024;
 
-/** A command of the script has to wait for something. */
-class Pause extends Error {
-  readonly value: Promise<Buffer>;
+/** Abandons a run whose command has to wait. It is not an Error, which would capture a stack. */
+class PendingReply {
+  readonly value: Promise<ScriptValue>;
 
-  constructor(value: Promise<Buffer>) {
-    super('a script waits');
+  constructor(value: Promise<ScriptValue>) {
     this.value = value;
   }
 }
 
-class TooMuch extends Error {
-  constructor() {
-    super('the script needs more than this thread has');
-  }
-}
-
-/** Throws or rejects with ScriptEnded, and as Store.get. The store of `call` is staged. */
+/** Throws or rejects with ScriptAborted, and as Store.get. The store of `call` is staged. */
 export function runScript(call: Call, find: FindCommand, job: ScriptJob): MaybePromise<Reply> {
-  return new ScriptRun(call, find, job).begin();
+  return new ScriptRun(call, find, job).attempt();
 }
 
-class ScriptRun implements ScriptHost {
+class ScriptRun extends InlineBudget implements ScriptHost {
   readonly #call: Call;
   readonly #calls: ScriptCalls;
-  readonly #job: ScriptJob;
-  /** What the commands so far have answered. */
-  readonly #values: Buffer[] = [];
-  #valueBytes = 0;
-  #at = 0;
-  /** Of all beginnings: each repeats what the ones before have done. */
-  #ticks = 0;
-  readonly #endMs: number;
-  /** The same for all beginnings, so that they draw the same numbers. */
-  readonly #randomState: number;
-  /** What a command has thrown, not Lua. */
-  #thrown: unknown;
+  readonly #script: Script;
+  /** The same for all attempts. */
+  readonly #input: ScriptSource & ScriptInput;
+  /** The replies to the commands of all attempts so far. */
+  readonly #replies: ScriptValue[] = [];
+  #replyBytes = 0;
+  #loggedLineCount = 0;
+  /** How many commands and log lines the current attempt has reached. */
+  #commandCount = 0;
+  #logLineCount = 0;
 
   constructor(call: Call, find: FindCommand, job: ScriptJob) {
+    super(call.server.clock);
     this.#call = call;
     this.#calls = new ScriptCalls(call, find, job);
-    this.#job = job;
+    this.#script = job.script;
+    const { sha, functionName, text, luaFrom } = job.script;
     const { random } = call.server;
-    this.#randomState = (random.u32() >>> 17) * 2 ** 32 + random.u32();
-    this.#endMs = call.server.clock.monotonicMs() + HERE_MS_MAX;
+    const randomState = (random.u32() >>> 16) * 2 ** 32 + random.u32();
+    const keys = job.keys.map((key) => key.toString('latin1'));
+    const args = job.args.map((arg) => arg.toString('latin1'));
+    this.#input = { sha, functionName, text, luaFrom, keys, args, randomState };
   }
 
-  begin(): MaybePromise<Reply> {
-    const { scripts } = this.#call.server;
-    const { script } = this.#job;
-    if (script.isSlow) return this.#onThread();
-    const machine = scripts.machineWith(script);
-    this.#at = 0;
+  attempt(): MaybePromise<Reply> {
+    if (this.#script.isSlow) return this.#runOnThread();
+    this.#commandCount = 0;
+    this.#logLineCount = 0;
     try {
-      return replyOfScript(machine.run(this.#input(), this));
+      const program = this.#call.server.scripts.compiled.compile(this.#input, this);
+      if (typeof program === 'string') return notCompiled(program);
+      return toReply(runProgram(program, this.#input, this));
     } catch (thrown) {
-      if (thrown instanceof Pause) return this.#resume(thrown);
-      if (thrown === this.#thrown) throw thrown;
+      if (thrown instanceof PendingReply) return this.#restartAfter(thrown);
+      if (thrown instanceof ValueLimitError) throw new ScriptAborted(error(thrown.message));
+      if (!(thrown instanceof BudgetExceeded)) throw thrown;
     }
-    scripts.dropMachine();
-    script.isSlow = true;
-    return this.#onThread();
+    this.#script.isSlow = true;
+    return this.#runOnThread();
   }
 
-  async #resume({ value }: Pause): Promise<Reply> {
-    this.#keep(await value);
-    return this.begin();
+  async #restartAfter({ value }: PendingReply): Promise<Reply> {
+    this.pause();
+    this.#record(await value);
+    this.resume();
+    return this.attempt();
   }
 
-  #keep(value: Buffer): void {
-    this.#values.push(value);
-    this.#valueBytes += value.length;
+  #record(value: ScriptValue): void {
+    this.#replies.push(value);
+    this.#replyBytes += sizeOf(value);
   }
 
-  async #onThread(): Promise<Reply> {
+  async #runOnThread(): Promise<Reply> {
     const { clock, scripts } = this.#call.server;
-    const { script } = this.#job;
-    const order = { ...this.#input(), text: luaOf(script), replies: this.#values };
+    const job = { ...this.#input, replies: this.#replies, loggedLineCount: this.#loggedLineCount };
     let commandMs = 0;
-    const host: SlowHost = {
+    const host: ThreadHost = {
       call: async (words, protocol) => {
         const sinceMs = clock.monotonicMs();
-        const value = await this.#run(words, protocol);
+        const pending = this.#runCommand(words, protocol);
         commandMs += clock.monotonicMs() - sinceMs;
-        this.#valueBytes += value.length;
+        const value = await pending;
+        this.#replyBytes += sizeOf(value);
         return value;
       },
-      may: (words) => this.may(words),
-      log: (level, text) => this.log(level, text),
+      isAllowed: (words) => this.isAllowed(words),
+      log: (level, text) => scripts.log[level]('script-says', { text }),
     };
-    const { reply, ticks } = await scripts.slow.run(order, host);
-    // What would have had enough time and memory here may begin here the next time.
-    const isLong = ticks > HERE_TICKS_MAX || commandMs > HERE_MS_MAX;
-    script.isSlow = isLong || this.#valueBytes > REPLIES_BYTES_MAX || isLongText(script.text);
+    const { reply, work } = await scripts.slow.run(job, host);
+    // A script that would have fit into the budget starts on the server's thread the next time.
+    const isLong = work > INLINE_WORK_MAX || commandMs > INLINE_MS_MAX;
+    const isLarge = this.#replyBytes > REPLIES_BYTES_MAX || isLongText(this.#script.text);
+    this.#script.isSlow = isLong || isLarge;
     return reply;
   }
 
-  #input() {
-    const { script, keys, args } = this.#job;
-    const { functionName, sha } = script;
-    const named = functionName === undefined ? {} : { functionName };
-    return { sha, ...named, keys, args, randomState: this.#randomState };
+  call(words: readonly string[], protocol: Protocol): ScriptValue {
+    const index = this.#commandCount++;
+    if (index < this.#replies.length) return this.#replies[index] as ScriptValue;
+    // A command on a large value takes longer than the work that it is charged.
+    this.checkTime();
+    if (this.#replyBytes > REPLIES_BYTES_MAX) throw new BudgetExceeded();
+    const value = this.#runCommand(words, protocol);
+    if (value instanceof Promise) throw new PendingReply(value);
+    this.#record(value);
+    return value;
   }
 
-  call(words: readonly Buffer[], protocol: 2 | 3): Buffer {
-    const known = this.#values[this.#at++];
-    if (known !== undefined) return known;
-    const isLate = this.#call.server.clock.monotonicMs() > this.#endMs;
-    if (isLate || this.#valueBytes > REPLIES_BYTES_MAX) throw new TooMuch();
-    try {
-      const value = this.#run(words, protocol);
-      if (value instanceof Promise) throw new Pause(value);
-      this.#keep(value);
-      return value;
-    } catch (thrown) {
-      this.#thrown = thrown;
-      throw thrown;
-    }
+  #runCommand(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue> {
+    return thenOrNow(this.#calls.run(words.map(toBuffer)), (reply) => {
+      return toScriptValue(reply, protocol);
+    });
   }
 
-  #run(words: readonly Buffer[], protocol: 2 | 3): MaybePromise<Buffer> {
-    const reply = this.#calls.run(words);
-    if (!(reply instanceof Promise)) return luaValueOf(reply, protocol);
-    return reply.then((each) => luaValueOf(each, protocol));
+  isAllowed(words: readonly string[]): boolean | undefined {
+    return this.#calls.isAllowed(words.map(toBuffer));
   }
 
-  may(words: readonly Buffer[]): boolean | undefined {
-    return this.#calls.may(words);
-  }
-
-  log(level: number, text: string): void {
-    const { log } = this.#call.server.scripts;
-    log[LOG_LEVELS[level] ?? 'info']('script-says', { text });
-  }
-
-  tick(memoryBytes: number): void {
-    this.#ticks += 1;
-    if (this.#ticks > HERE_TICKS_MAX || memoryBytes > HERE_BYTES_MAX) {
-      throw new TooMuch();
-    }
+  log(level: LogLevel, text: string): void {
+    if (++this.#logLineCount <= this.#loggedLineCount) return;
+    this.#loggedLineCount++;
+    this.#call.server.scripts.log[level]('script-says', { text });
   }
 
   seconds(): number {

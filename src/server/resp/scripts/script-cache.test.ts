@@ -6,7 +6,7 @@ function scriptNamed(name: string, bytes: number, isLoaded: boolean): Script {
   return scriptOf(Buffer.from(`-- ${name}`.padEnd(bytes)), isLoaded) as Script;
 }
 
-test('scripts that came with EVAL make room for each other, and not for others', () => {
+test('scripts that came with EVAL evict each other, but never a loaded script', () => {
   const cache = new ScriptCache();
   const loaded = scriptNamed('loaded', 1_000_000, true);
   const large = Array.from({ length: 30 }, (_, n) => scriptNamed(`large ${n}`, 1_000_000, false));

@@ -1,30 +1,30 @@
-// The scripts that this node knows by their SHA-1. As in Redis, a node forgets them when it ends,
+// The scripts that this node knows by their SHA-1. As in Redis, a node forgets them when it stops,
 // and clients then send them again.
 
+import { createHash } from 'node:crypto';
 import { printable } from '../../../base/byte-text.ts';
 import { error, type Reply } from '../reply.ts';
-import { sha1Of } from './lua-machine.ts';
 
 export interface Script {
   readonly sha: string;
-  /** What the client has sent. */
+  /** The text that the client sent. */
   readonly text: Buffer;
-  /** Where Lua begins, after a first line such as `#!lua flags=no-writes`. */
+  /** The offset at which Lua begins, after a first line such as `#!lua flags=no-writes`. */
   readonly luaFrom: number;
   readonly flags: readonly string[];
-  /** Set if the text is a library, of which this function runs. */
+  /** Set if the text is a library: the function to run. */
   readonly functionName?: string;
-  /** Came with SCRIPT LOAD, so whoever sent it relies on it. */
+  /** Whether it came with SCRIPT LOAD, in which case it is never evicted. */
   isLoaded: boolean;
-  /** It took so long that it would hold up others, so it gets a thread of its own. */
+  /** Whether its last run was too long for the main thread, so that it starts on a worker. */
   isSlow: boolean;
 }
 
-/** Scripts that came with EVAL; as in Redis 7.4 the longest unused one makes room. */
+/** Limits of the scripts that came with EVAL. As in Redis 7.4, eviction is least recently used. */
 const EVALUATED_MAX = 500;
 const EVALUATED_BYTES_MAX = 16 * 1024 * 1024;
 const LOADED_BYTES_MAX = 64 * 1024 * 1024;
-/** The memory of a loaded script beside its text. */
+/** The memory of a loaded script in addition to its text. */
 const ENTRY_BYTES = 400;
 const SHEBANG_BYTES_MAX = 1_024;
 const LONG_TEXT_BYTES = 512 * 1024;
@@ -34,7 +34,7 @@ export const FUNCTION_FLAGS = [
 ];
 const FLAGS = [
   ...FUNCTION_FLAGS,
-  // Of Upstash, where other scripts lock all keys: @upstash/ratelimit sends it.
+  // An Upstash flag that @upstash/ratelimit sends. It has no effect here.
   'allow-key-locking',
 ];
 
@@ -44,7 +44,7 @@ export class ScriptCache {
   #loadedBytes = 0;
   #evaluatedBytes = 0;
 
-  /** `sha` in lower case. */
+  /** `sha` must be in lower case. */
   find(sha: string): Script | undefined {
     const evaluated = this.#evaluated.get(sha);
     if (evaluated === undefined) return this.#loaded.get(sha);
@@ -57,7 +57,7 @@ export class ScriptCache {
     return this.find(sha1Of(text));
   }
 
-  /** Whether it was kept. */
+  /** Returns false if there is no room for the script. */
   add(script: Script): boolean {
     const { sha, text } = script;
     if (this.#loaded.has(sha)) return true;
@@ -93,17 +93,22 @@ export class ScriptCache {
   }
 }
 
-/** Lua takes more than 50 ms to read it, so it does that on a thread of its own. */
+/** The 40 hexadecimal digits that identify a script. */
+export function sha1Of(text: Buffer): string {
+  return createHash('sha1').update(text).digest('hex');
+}
+
+/** Whether a script is too long to be compiled on the main thread. */
 export function isLongText(text: Buffer): boolean {
   return text.length > LONG_TEXT_BYTES;
 }
 
-/** What EVAL answers if Lua cannot read the script. */
-export function notCompiled(wrong: string): Reply {
-  return error(`ERR Error compiling script (new function): ${wrong}`);
+/** The reply to a script with a syntax error. */
+export function notCompiled(message: string): Reply {
+  return error(`ERR Error compiling script (new function): ${message}`);
 }
 
-/** Reads the first line of a script; the answer is a text if that is wrong. */
+/** Parses the shebang line of a script. Returns a message if that line is invalid. */
 export function scriptOf(text: Buffer, isLoaded: boolean): Script | string {
   const script = {
     ...{ sha: sha1Of(text), text, luaFrom: 0, flags: [] },

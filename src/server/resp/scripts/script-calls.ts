@@ -1,5 +1,5 @@
-// The commands that a script calls. They are the same as those of clients, on the staged store of
-// the script. What Redis refuses in scripts is refused with its errors.
+// The commands that a script calls. They use the same handlers as the commands of clients, on the
+// staged store of the script. Commands that Redis refuses in scripts are refused with its errors.
 
 import { lineOf } from '../../../base/errors.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
@@ -17,18 +17,9 @@ import { error, isError, type Reply, wholeReply } from '../reply.ts';
 import { needsRealStore, tooLong } from '../run-command.ts';
 import { callsOf } from '../server-state.ts';
 import type { StagedStore } from '../transactions/staged-store.ts';
+import { ScriptAborted } from './script-aborted.ts';
 
 export type FindCommand = (words: readonly Buffer[]) => Found;
-
-/** The script ends with this reply, and nothing that it has done remains. */
-export class ScriptEnded extends Error {
-  readonly reply: Reply;
-
-  constructor(reply: Reply) {
-    super('a script was ended');
-    this.reply = reply;
-  }
-}
 
 export const CROSS_SLOT = error(
   "CROSSSLOT Keys in request don't hash to the same slot (a script works with keys of one slot, " +
@@ -75,15 +66,15 @@ export class ScriptCalls {
     this.#isOutOfMemory = isOutOfMemory;
   }
 
-  /** Whether the user may run the command; undefined if there is none. */
-  may(words: readonly Buffer[]): boolean | undefined {
+  /** Whether the user may run the command; undefined if there is no such command. */
+  isAllowed(words: readonly Buffer[]): boolean | undefined {
     const found = this.#find(words);
     if (found.kind !== 'command') return undefined;
     const { rights } = this.#call.session.account;
     return denialOf(rights, found.command, { ...this.#call, args: words }) === undefined;
   }
 
-  /** Throws ScriptEnded. */
+  /** Throws ScriptAborted. */
   run(words: readonly Buffer[]): Reply | Promise<Reply> {
     const found = this.#find(words);
     if (found.kind !== 'command') {
@@ -100,10 +91,10 @@ export class ScriptCalls {
         call,
         'script',
       );
-      if (reply instanceof Promise) return reply.then(wholeReply).catch(failed);
+      if (reply instanceof Promise) return reply.then(wholeReply).catch(toErrorReply);
       return isStreamed(reply) ? wholeReply(reply) : reply;
     } catch (thrown) {
-      return failed(thrown);
+      return toErrorReply(thrown);
     }
   }
 
@@ -138,19 +129,19 @@ export class ScriptCalls {
     if (flags.includes('write')) this.#isOutOfMemory = false;
     const keys = keysOf(command, words);
     for (const key of keys) {
-      if (!this.#store.mayUse(slotOf(key))) throw new ScriptEnded(CROSS_SLOT);
+      if (!this.#store.mayUse(slotOf(key))) throw new ScriptAborted(CROSS_SLOT);
     }
     return tooLong(command, call, keys);
   }
 
-  /** A message leaves when the script is written. Answers who listens to the channel here. */
+  /** The message is sent when the script commits. Returns the number of local subscribers. */
   #publish(command: Command, call: Call): Reply {
     const [, channel, message] = call.args as readonly [Buffer, Buffer, Buffer];
     checkChannelName(channel);
     this.#messages += 1;
     this.#messageBytes += channel.length + message.length;
     if (this.#messages > MESSAGES_MAX || this.#messageBytes > MESSAGE_BYTES_MAX) {
-      throw new ScriptEnded(TOO_MANY_MESSAGES);
+      throw new ScriptAborted(TOO_MANY_MESSAGES);
     }
     this.#store.later.push(() => command.run?.(call));
     const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
@@ -158,7 +149,7 @@ export class ScriptCalls {
   }
 }
 
-/** Redis does not name the command, but here it may be one that it has. */
+/** Unlike Redis, this names the command if Redis has it and Kvorum does not. */
 export function unknownCommand(name: string): Reply {
   const hint = missingHint(name);
   const which = hint === '' ? '' : ` '${name}' ${hint}`;
@@ -169,7 +160,7 @@ function isMessage({ name }: Command): boolean {
   return name === 'publish' || name === 'spublish';
 }
 
-function failed(thrown: unknown): Reply {
+function toErrorReply(thrown: unknown): Reply {
   const reply = replyOfThrown(thrown);
   if (reply === undefined) throw thrown;
   return reply;

@@ -1,72 +1,46 @@
-// All that a server has for scripts: those that it knows, the machine that runs them, and threads
-// for slow ones.
+// The scripting state of a server: known scripts, their compiled forms, function libraries, and the
+// threads for slow scripts.
 
 import type { Clock, Log } from '../../../host/host.ts';
+import { BudgetExceeded, InlineBudget } from './inline-budget.ts';
 import { Libraries } from './libraries.ts';
-import { LuaMachine } from './lua-machine.ts';
 import { type Script, ScriptCache } from './script-cache.ts';
-import { SCRIPT_BYTES_MAX, SlowScripts } from './slow-scripts.ts';
-
-/** The memory of a machine never shrinks, so a large one is replaced. */
-const MACHINE_BYTES_MAX = 32 * 1024 * 1024;
-/** Some programs write their arguments into the script, so that each is another one. */
-const MACHINE_SCRIPTS_MAX = 1_000;
+import { CompiledScripts } from './script-engine.ts';
+import { SlowScripts } from './slow-scripts.ts';
 
 export class Scripts {
   readonly known = new ScriptCache();
-  readonly libraries = new Libraries(this);
+  readonly compiled = new CompiledScripts();
+  readonly libraries: Libraries;
   readonly slow: SlowScripts;
   readonly log: Log;
-  #machine: LuaMachine | undefined;
 
   constructor(clock: Clock, log: Log) {
+    this.libraries = new Libraries(this.compiled, clock, log);
     this.slow = new SlowScripts(clock);
     this.log = log;
   }
 
-  /** A machine that can run the script. */
-  machineWith(script: Script): LuaMachine {
-    const machine = this.#freshMachine();
-    this.#compile(machine, script);
-    return machine;
-  }
-
-  /** What is wrong with a script; undefined if it can run, or if only its thread can tell. */
-  whatIsWrongWith(script: Script): string | undefined {
+  /** The syntax error of a script; undefined if it has none, or is too long to be checked here. */
+  findSyntaxError(script: Script): string | undefined {
     if (script.isSlow) return undefined;
-    return this.#compile(this.#freshMachine(), script);
-  }
-
-  #compile(machine: LuaMachine, script: Script): string | undefined {
-    const { functionName, sha } = script;
-    if (machine.has(sha)) return undefined;
-    return machine.compile(sha, luaOf(script), functionName !== undefined);
-  }
-
-  /** Called when a script has ended in the middle of its work. */
-  dropMachine(): void {
-    this.#machine = undefined;
+    try {
+      // Only work is counted, so that the load of the machine does not change the reply.
+      const program = this.compiled.compile(script, new InlineBudget(undefined));
+      return typeof program === 'string' ? program : undefined;
+    } catch (thrown) {
+      if (!(thrown instanceof BudgetExceeded)) throw thrown;
+      script.isSlow = true;
+      return undefined;
+    }
   }
 
   forgetAll(): void {
     this.known.clear();
-    this.#machine = undefined;
+    this.compiled.clear();
   }
 
   close(): void {
     this.slow.close();
   }
-
-  #freshMachine(): LuaMachine {
-    const { memoryBytes = 0, scripts = 0 } = this.#machine ?? {};
-    if (memoryBytes > MACHINE_BYTES_MAX || scripts >= MACHINE_SCRIPTS_MAX) this.dropMachine();
-    // A script is stopped before it takes so much; see run-script.ts.
-    this.#machine ??= new LuaMachine(SCRIPT_BYTES_MAX, 2 * MACHINE_BYTES_MAX);
-    return this.#machine;
-  }
-}
-
-/** The script without the line that is not for Lua. */
-export function luaOf({ text, luaFrom }: Script): Buffer {
-  return text.subarray(luaFrom);
 }

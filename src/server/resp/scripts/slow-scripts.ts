@@ -1,80 +1,73 @@
-// Scripts that would hold up other clients run on threads of their own. Such a thread can be ended
-// whatever the script does, and then nothing of the script remains, because its commands run on a
-// staged store in the thread of the server.
+// Scripts that would block other clients run on worker threads. A thread can be terminated whatever
+// its script does. Nothing of the script remains then, because its commands run on a staged store
+// in the server's thread.
 
 import { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
 import { error, type Reply } from '../reply.ts';
-import { replyOfScript, ValueLimitError } from './lua-values.ts';
-import { ScriptEnded } from './script-calls.ts';
+import { ScriptAborted } from './script-aborted.ts';
+import type { ScriptInput, ScriptSource } from './script-engine.ts';
+import type { LogLevel, ScriptHost } from './script-host.ts';
+import { type Protocol, type ScriptValue, toReply } from './script-values.ts';
 
-export interface Order {
-  readonly sha: string;
-  /** Set if the text is a library. */
-  readonly functionName?: string;
-  readonly text: Uint8Array;
-  readonly keys: readonly Uint8Array[];
-  readonly args: readonly Uint8Array[];
-  readonly randomState: number;
-  /** Of the commands that the script has called before it came here. */
-  readonly replies: readonly Uint8Array[];
+export interface ThreadJob extends ScriptSource, ScriptInput {
+  /** The replies to the commands that the script called before it moved to the thread. */
+  readonly replies: readonly ScriptValue[];
+  /** The number of lines that it logged until then, which are not logged again. */
+  readonly loggedLineCount: number;
 }
 
-export interface Running {
-  readonly order: Order;
+export interface RunningJob {
+  readonly job: ThreadJob;
   readonly forMs: number;
 }
 
-export type Question =
-  | { readonly kind: 'call'; readonly words: readonly Uint8Array[]; readonly protocol: 2 | 3 }
-  | { readonly kind: 'may'; readonly words: readonly Uint8Array[] }
-  | { readonly kind: 'log'; readonly level: number; readonly text: string }
-  /** The script has exceeded a limit, and its thread must be ended. */
+export type ThreadRequest =
+  | { readonly kind: 'call'; readonly words: readonly string[]; readonly protocol: Protocol }
+  | { readonly kind: 'check'; readonly words: readonly string[] }
+  | { readonly kind: 'log'; readonly level: LogLevel; readonly text: string }
+  /** The script has exceeded a limit, and its thread must be terminated. */
   | { readonly kind: 'refused'; readonly text: string }
-  | { readonly kind: 'done'; readonly value: Uint8Array; readonly ticks: number };
+  | { readonly kind: 'done'; readonly value: ScriptValue; readonly work: number };
 
-export interface Ended {
+/** The response to `call`, `check` or `log`. */
+export type ThreadResponse = ScriptValue | undefined;
+
+export interface ThreadResult {
   readonly reply: Reply;
-  /** How much it has worked; see ScriptHost. */
-  readonly ticks: number;
+  /** The units of work that the script has used. */
+  readonly work: number;
 }
 
-/** To `call`, `may` and `log`. */
-export type Answer = Uint8Array | boolean | undefined;
-
 export interface ThreadData {
-  /** 1 when an answer waits in the port. */
+  /** 1 when a response is waiting in the port. */
   readonly signal: Int32Array;
   readonly memoryBytesMax: number;
 }
 
-/** What a script asks for; see ScriptHost. */
-export interface SlowHost {
-  call(words: readonly Buffer[], protocol: 2 | 3): MaybePromise<Buffer>;
-  may(words: readonly Buffer[]): boolean | undefined;
-  log(level: number, text: string): void;
+/** The part of ScriptHost that runs in the server's thread, where a command may wait. */
+export interface ThreadHost extends Pick<ScriptHost, 'isAllowed' | 'log'> {
+  call(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue>;
 }
 
-/** As `lua-time-limit` in Redis, where such a script then holds up all clients. */
+/** The default of `lua-time-limit` in Redis. */
 export const SCRIPT_MS_MAX = 5_000;
-/** A script that wants more gets the error "not enough memory". */
+/** A script that needs more gets the error "not enough memory". */
 export const SCRIPT_BYTES_MAX = 256 * 1024 * 1024;
-/** More would take the processors from other requests. */
+/** More threads would take the processors from other requests. */
 const THREADS_MAX = 4;
 const IDLE_MS = 10_000;
-/** Of the heap of JavaScript, where only words and replies pass. */
-const HEAP_MB_MAX = 128;
+/** The last resort behind the engine's own accounting, with room for garbage and for the reply. */
+const HEAP_MB_MAX = 1_024;
 
 const TOO_LONG = error(
   `ERR the script ran for more than ${SCRIPT_MS_MAX} ms and was ended; nothing was done`,
 );
 const KILLED = error('ERR Script killed by user with SCRIPT KILL... (nothing was done)');
-const BROKEN = error(
-  'ERR the script needed more memory, or deeper calls, than there are; nothing was done',
-);
+const CRASHED = error('ERR the script ran out of memory or stack space; nothing was done');
 const BUSY = error(
-  'BUSY too many scripts that take long are running here. Try again, or end them with SCRIPT KILL',
+  'BUSY too many slow scripts are running on this node. Try again, or stop them with SCRIPT KILL',
 );
 
 export class SlowScripts {
@@ -87,68 +80,68 @@ export class SlowScripts {
     this.#clock = clock;
   }
 
-  /** Rejects with ScriptEnded if the script does not come to its end, or as `host` does. */
-  async run(order: Order, host: SlowHost): Promise<Ended> {
-    if (this.#running.size >= THREADS_MAX) await this.#freeThread();
-    const thread = this.#idleThread() ?? new ScriptThread(this.#clock);
+  /** Rejects with ScriptAborted if the script is stopped, or as `host` does. */
+  async run(job: ThreadJob, host: ThreadHost): Promise<ThreadResult> {
+    if (this.#running.size >= THREADS_MAX) await this.#waitForThread();
+    const thread = this.#takeIdleThread() ?? new ScriptThread(this.#clock);
     this.#running.add(thread);
     try {
-      return await thread.run(order, host);
+      return await thread.run(job, host);
     } finally {
       this.#running.delete(thread);
-      if (!thread.isOver) {
+      if (!thread.isTerminated) {
         this.#idle.push(thread);
-        thread.endLater();
+        thread.terminateWhenIdle();
       }
       this.#waiting.shift()?.begin();
     }
   }
 
-  /** How many scripts run here, or wait for a thread. */
+  /** The number of scripts that run on a thread or wait for a thread. */
   get busy(): number {
     return this.#running.size + this.#waiting.length;
   }
 
-  /** The function of a library that has been running here for the longest time. */
-  get runningFunction(): Running | undefined {
+  /** The library function that has been running on a thread for the longest time. */
+  get runningFunction(): RunningJob | undefined {
     const all = [...this.#running].flatMap(({ running }) => running ?? []);
-    const functions = all.filter(({ order }) => order.functionName !== undefined);
+    const functions = all.filter(({ job }) => job.functionName !== undefined);
     return functions.sort((a, b) => b.forMs - a.forMs)[0];
   }
 
-  /** Ends all scripts that run here, or wait for a thread; answers whether there was one. */
+  /** Stops all running and waiting scripts, and returns whether there were any. */
   kill(): boolean {
     const isBusy = this.busy > 0;
-    for (const waiting of this.#waiting.splice(0)) waiting.end(KILLED);
-    for (const thread of this.#running) thread.end(KILLED);
+    for (const waiting of this.#waiting.splice(0)) waiting.abort(KILLED);
+    for (const thread of this.#running) thread.terminate(KILLED);
     return isBusy;
   }
 
   close(): void {
     this.kill();
-    for (const thread of this.#idle) thread.end(KILLED);
+    for (const thread of this.#idle) thread.terminate(KILLED);
   }
 
-  /** One may have ended by itself, for example without memory. */
-  #idleThread(): ScriptThread | undefined {
-    this.#idle = this.#idle.filter(({ isOver }) => !isOver);
+  /** An idle thread may have exited, for example after its idle time. */
+  #takeIdleThread(): ScriptThread | undefined {
+    this.#idle = this.#idle.filter(({ isTerminated }) => !isTerminated);
     return this.#idle.pop();
   }
 
-  #freeThread(): Promise<void> {
+  #waitForThread(): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = this.#clock.after(SCRIPT_MS_MAX, () => {
         this.#waiting = this.#waiting.filter((each) => each !== waiting);
-        reject(new ScriptEnded(BUSY));
+        reject(new ScriptAborted(BUSY));
       });
       const waiting: Waiting = {
         begin() {
           timer.cancel();
           resolve();
         },
-        end(reply) {
+        abort(reply) {
           timer.cancel();
-          reject(new ScriptEnded(reply));
+          reject(new ScriptAborted(reply));
         },
       };
       this.#waiting.push(waiting);
@@ -156,21 +149,21 @@ export class SlowScripts {
   }
 }
 
-/** A script for which there is no thread yet. */
+/** A script that waits for a thread. */
 interface Waiting {
   begin(): void;
-  end(reply: Reply): void;
+  abort(reply: Reply): void;
 }
 
 interface Run {
-  readonly order: Order;
+  readonly job: ThreadJob;
   readonly sinceMs: number;
-  readonly host: SlowHost;
-  settle(outcome: Ended | Error): void;
+  readonly host: ThreadHost;
+  settle(outcome: ThreadResult | Error): void;
 }
 
 class ScriptThread {
-  isOver = false;
+  isTerminated = false;
   readonly #clock: Clock;
   readonly #signal = new Int32Array(new SharedArrayBuffer(4));
   readonly #worker: Worker;
@@ -185,19 +178,19 @@ class ScriptThread {
       name: 'kvorum script',
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MB_MAX },
     });
-    this.#worker.on('message', (question: Question) => void this.#answer(question));
-    // A script that overflows the stack of the thread ends it.
-    this.#worker.on('error', () => this.end(BROKEN));
-    this.#worker.on('exit', () => this.end(BROKEN));
+    this.#worker.on('message', (request: ThreadRequest) => void this.#respond(request));
+    // A thread that exceeds its heap limit exits with an error.
+    this.#worker.on('error', () => this.terminate(CRASHED));
+    this.#worker.on('exit', () => this.terminate(CRASHED));
   }
 
-  async run(order: Order, host: SlowHost): Promise<Ended> {
+  async run(job: ThreadJob, host: ThreadHost): Promise<ThreadResult> {
     this.#timer?.cancel();
-    this.#timer = this.#clock.after(SCRIPT_MS_MAX, () => this.end(TOO_LONG));
+    this.#timer = this.#clock.after(SCRIPT_MS_MAX, () => this.terminate(TOO_LONG));
     this.#worker.ref();
-    const outcome = await new Promise<Ended | Error>((settle) => {
-      this.#run = { order, sinceMs: this.#clock.monotonicMs(), host, settle };
-      this.#worker.postMessage(order);
+    const outcome = await new Promise<ThreadResult | Error>((settle) => {
+      this.#run = { job, sinceMs: this.#clock.monotonicMs(), host, settle };
+      this.#worker.postMessage(job);
     });
     this.#run = undefined;
     this.#timer.cancel();
@@ -205,53 +198,47 @@ class ScriptThread {
     return outcome;
   }
 
-  get running(): Running | undefined {
+  get running(): RunningJob | undefined {
     if (this.#run === undefined) return undefined;
-    const { order, sinceMs } = this.#run;
-    return { order, forMs: this.#clock.monotonicMs() - sinceMs };
+    const { job, sinceMs } = this.#run;
+    return { job, forMs: this.#clock.monotonicMs() - sinceMs };
   }
 
-  /** Ends the thread, and its script with this reply. */
-  end(reply: Reply): void {
-    if (this.isOver) return;
-    this.isOver = true;
+  /** Terminates the thread. Its script, if any, gets this reply. */
+  terminate(reply: Reply): void {
+    if (this.isTerminated) return;
+    this.isTerminated = true;
     void this.#worker.terminate();
-    this.#run?.settle(new ScriptEnded(reply));
+    this.#run?.settle(new ScriptAborted(reply));
   }
 
-  endLater(): void {
+  terminateWhenIdle(): void {
     this.#worker.unref();
-    this.#timer = this.#clock.after(IDLE_MS, () => this.end(null));
+    this.#timer = this.#clock.after(IDLE_MS, () => this.terminate(null));
   }
 
-  async #answer(question: Question): Promise<void> {
+  async #respond(request: ThreadRequest): Promise<void> {
     const run = this.#run;
-    if (run === undefined || this.isOver) return;
+    if (run === undefined || this.isTerminated) return;
     const { host } = run;
     try {
-      if (question.kind === 'done') {
-        const { value, ticks } = question;
-        run.settle({ reply: replyOfScript(value), ticks });
-      } else if (question.kind === 'refused') this.end(error(question.text));
-      else if (question.kind === 'log') {
-        host.log(question.level, question.text);
+      if (request.kind === 'done')
+        run.settle({ reply: toReply(request.value), work: request.work });
+      else if (request.kind === 'refused') this.terminate(error(request.text));
+      else if (request.kind === 'log') {
+        host.log(request.level, request.text);
         this.#send(undefined);
-      } else if (question.kind === 'may') this.#send(host.may(buffersOf(question.words)));
-      else this.#send(await host.call(buffersOf(question.words), question.protocol));
+      } else if (request.kind === 'check') this.#send(host.isAllowed(request.words));
+      else this.#send(await host.call(request.words, request.protocol));
     } catch (thrown) {
-      if (thrown instanceof ValueLimitError) return this.end(error(thrown.message));
       run.settle(thrown as Error);
-      this.end(null);
+      this.terminate(null);
     }
   }
 
-  #send(answer: Answer): void {
-    this.#worker.postMessage(answer);
+  #send(response: ThreadResponse): void {
+    this.#worker.postMessage(response);
     Atomics.store(this.#signal, 0, 1);
     Atomics.notify(this.#signal, 0);
   }
-}
-
-function buffersOf(words: readonly Uint8Array[]): Buffer[] {
-  return words.map((word) => Buffer.from(word.buffer, word.byteOffset, word.length));
 }

@@ -8,7 +8,7 @@ import { nodeClock } from '../../../host/node-clock.ts';
 import { silentLog } from '../../../host/node-log.ts';
 import type { Store } from '../../../node/store.ts';
 import { scriptOf } from './script-cache.ts';
-import { answerAboutScripts, forgetEverywhere, learnScripts } from './script-questions.ts';
+import { forgetEverywhere, handleScriptRequest, learnScripts } from './script-requests.ts';
 import { Scripts } from './scripts.ts';
 
 const script = scriptOf(Buffer.from('return 1'), true);
@@ -16,34 +16,34 @@ assert.ok(typeof script !== 'string');
 const { sha } = script;
 
 /** A store whose only other server is `other`. */
-function besides(other: Scripts): Store {
-  const ask = async (question: Buffer) => [answerAboutScripts(other, question)];
+function storeWithPeer(other: Scripts): Store {
+  const ask = async (request: Buffer) => [handleScriptRequest(other, request)];
   return { servers: { ask } } as unknown as Store;
 }
 
 it('a node learns a script from another, and all forget it together', async () => {
   const [here, there] = [new Scripts(nodeClock(), silentLog), new Scripts(nodeClock(), silentLog)];
   there.known.add(script);
-  await learnScripts(here, besides(there), ['f'.repeat(40), sha]);
+  await learnScripts(here, storeWithPeer(there), ['f'.repeat(40), sha]);
   assert.deepEqual(here.known.find(sha)?.text, script.text);
-  await forgetEverywhere(here, besides(there));
+  await forgetEverywhere(here, storeWithPeer(there));
   assert.deepEqual([here.known.find(sha), there.known.find(sha)], [undefined, undefined]);
 });
 
-it('a malformed question is refused', () => {
+it('a malformed request is refused', () => {
   const w = new ByteWriter();
   w.u8(16);
   w.bytes(Buffer.from(sha));
-  const property = fc.property(mutants([Buffer.from(w.view()), Buffer.from([17])]), (question) => {
+  const property = fc.property(mutants([Buffer.from(w.view()), Buffer.from([17])]), (request) => {
     answerOf(
-      () => answerAboutScripts(new Scripts(nodeClock(), silentLog), question),
+      () => handleScriptRequest(new Scripts(nodeClock(), silentLog), request),
       ['BAD_BYTES'],
     );
   });
   fc.assert(property, casesOf(500));
 });
 
-it('large scripts are learned in several answers, each of which fits into a frame', async () => {
+it('large scripts are learned in several responses, each of which fits into a frame', async () => {
   const [here, there] = [new Scripts(nodeClock(), silentLog), new Scripts(nodeClock(), silentLog)];
   const shas = [...'abc'].map((letter) => {
     const large = scriptOf(Buffer.alloc(3_000_000, letter), true);
@@ -51,10 +51,10 @@ it('large scripts are learned in several answers, each of which fits into a fram
     return large.sha;
   });
   const megabytes: number[] = [];
-  const ask = async (question: Buffer) => {
-    const answer = answerAboutScripts(there, question) as Buffer;
-    megabytes.push(Math.round(answer.length / 1e6));
-    return [answer];
+  const ask = async (request: Buffer) => {
+    const response = handleScriptRequest(there, request) as Buffer;
+    megabytes.push(Math.round(response.length / 1e6));
+    return [response];
   };
   await learnScripts(here, { servers: { ask } } as unknown as Store, [...shas, ...shas]);
   assert.deepEqual(megabytes, [3, 3, 3]);

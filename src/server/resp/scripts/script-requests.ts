@@ -1,5 +1,6 @@
-// What the Redis servers of the nodes ask each other about scripts, beside the questions about
-// channels (pubsub/server-questions.ts). So a script that one node has got can run on all.
+// The requests about scripts that the Redis servers of the nodes send each other, in addition to
+// those about channels (pubsub/server-questions.ts). They let a script that one node has received
+// run on all nodes.
 //
 //   u8 kind
 //   16 find   bytes SHA-1*   → for each: bytes script; empty if it is unknown
@@ -18,20 +19,20 @@ const FORGET = 17;
 const KILL = 18;
 const LIBRARIES = 19;
 const LOAD = 20;
-/** An answer must fit into a frame. It holds one script of any size, or several up to this size. */
-const ANSWER_BYTES = 4 * 1024 * 1024;
+/** A response must fit into a frame. It has one script of any size, or several up to this size. */
+const RESPONSE_BYTES = 4 * 1024 * 1024;
 const NOTHING = Buffer.alloc(0);
 
-/** Answers a question about scripts; undefined if it is about something else. */
-export function answerAboutScripts(scripts: Scripts, question: Buffer): Buffer | undefined {
-  const r = new ByteReader(question);
+/** Returns the response to a request about scripts; undefined for any other request. */
+export function handleScriptRequest(scripts: Scripts, request: Buffer): Buffer | undefined {
+  const r = new ByteReader(request);
   const w = new ByteWriter();
   const kind = r.u8();
   if (kind === FIND) {
     let foundBytes = 0;
     while (r.left > 0) {
       const text = scripts.known.find(r.bytes().toString('latin1'))?.text ?? NOTHING;
-      const fits = foundBytes === 0 || foundBytes + text.length <= ANSWER_BYTES;
+      const fits = foundBytes === 0 || foundBytes + text.length <= RESPONSE_BYTES;
       w.bytes(fits ? text : NOTHING);
       if (fits) foundBytes += text.length;
     }
@@ -43,8 +44,7 @@ export function answerAboutScripts(scripts: Scripts, question: Buffer): Buffer |
 }
 
 /**
- * Learns scripts from other nodes that this one does not know. A script that none knows stays
- * unknown.
+ * Fetches the scripts that this node does not know from other nodes, if any node has them.
  */
 export async function learnScripts(
   scripts: Scripts,
@@ -57,14 +57,14 @@ export async function learnScripts(
   const w = new ByteWriter();
   w.u8(FIND);
   for (const sha of unknown) w.bytes(Buffer.from(sha, 'latin1'));
-  for (const answer of (await store.servers.ask(w.view())) ?? []) {
-    const r = new ByteReader(answer);
+  for (const response of (await store.servers.ask(w.view())) ?? []) {
+    const r = new ByteReader(response);
     while (r.left > 0) {
       const text = r.bytes();
       if (text.length > 0) keepLoaded(scripts, text);
     }
   }
-  // The answers may have left out scripts for lack of room.
+  // The responses may have left out scripts for lack of room.
   const left = unknown.filter(isUnknown);
   if (left.length < unknown.length) await learnScripts(scripts, store, left);
 }
@@ -91,13 +91,13 @@ export async function forgetEverywhere(scripts: Scripts, store: Store): Promise<
  * Names of live nodes that may be of an earlier release. Such a node would drop the libraries from
  * the next topology that it proposes.
  */
-export function strangersToLibraries(store: Store): Promise<readonly string[]> {
+export function findNodesWithoutLibraries(store: Store): Promise<readonly string[]> {
   return store.servers.silentTo(Buffer.from([LIBRARIES]));
 }
 
-/** Answers whether a script was running somewhere. */
+/** Returns whether a script was running somewhere. */
 export async function killEverywhere(scripts: Scripts, store: Store): Promise<boolean> {
   const wasHere = scripts.slow.kill();
   const others = (await store.servers.ask(Buffer.from([KILL]))) ?? [];
-  return wasHere || others.some((answer) => answer[0] === 1);
+  return wasHere || others.some((response) => response[0] === 1);
 }

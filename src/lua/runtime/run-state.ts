@@ -1,0 +1,69 @@
+// All mutable state of one run of a script. Each run gets a new RunState, and everything that runs
+// share is read-only, so no run can leave anything behind for the next.
+//
+// A run is synchronous, so the current state is a module variable and not an argument of every
+// step.
+
+import type { Coroutine } from './functions.ts';
+import { Frame } from './functions.ts';
+import { allocate } from './meter.ts';
+import type { LuaObject, LuaValue } from './values.ts';
+
+/** The depth of Lua calls at which redis-server reports a stack overflow. */
+const CALL_DEPTH_MAX = 16_383;
+
+export class RunState {
+  globals: LuaObject;
+  readonly stringMetatable: LuaObject;
+  /** The 48 bits of the random number generator. */
+  randomState: number;
+  /** The bottom of the stack. */
+  readonly hostFrame = new Frame(undefined, undefined, [], undefined);
+  /** The top of the stack. */
+  frame = this.hostFrame;
+  coroutine: Coroutine | undefined = undefined;
+  /** How many calls from native code to Lua are open; each uses the JavaScript stack. */
+  nativeDepth = 0;
+  /** One more than the limit, for the frame of the host. */
+  depthMax = CALL_DEPTH_MAX + 1;
+  locals: Map<object, unknown> | undefined = undefined;
+
+  constructor(globals: LuaObject, stringMetatable: LuaObject, randomState: number) {
+    this.globals = globals;
+    this.stringMetatable = stringMetatable;
+    this.randomState = randomState;
+  }
+}
+
+export let state: RunState;
+
+export function setState(next: RunState): void {
+  state = next;
+}
+
+/** State of a library that starts fresh in every run, such as the settings of cjson. */
+export class RunLocal<Value> {
+  readonly #create: () => Value;
+
+  constructor(create: () => Value) {
+    this.#create = create;
+  }
+
+  get(): Value {
+    state.locals ??= new Map();
+    if (!state.locals.has(this)) state.locals.set(this, this.#create());
+    return state.locals.get(this) as Value;
+  }
+}
+
+/** Keeps a value that only the host refers to in the memory account until the run ends. */
+export function retain<Value extends LuaValue>(value: Value): Value {
+  state.hostFrame.slots.push(value);
+  return value;
+}
+
+/** Accounts for memory that the running native function holds until it returns. */
+export function hold(bytes: number): void {
+  allocate(bytes);
+  state.frame.heldBytes += bytes;
+}

@@ -1,0 +1,186 @@
+// Compiles and runs scripts and library functions on the Lua engine (src/lua/).
+//
+// A run is synchronous and leaves nothing behind: all its effects go through its ScriptHost. The
+// host may throw at any point to abandon the run, and the same input with the same replies runs
+// the same way again.
+
+import { isUtf8 } from 'node:buffer';
+import { printable } from '../../../base/byte-text.ts';
+import {
+  allocateString,
+  Closure,
+  callFunction,
+  compile,
+  firstResult,
+  type Limits,
+  LuaError,
+  LuaTable,
+  type LuaValue,
+  NO_VALUES,
+  newGlobals,
+  type Prototype,
+  type Results,
+  readOnlyLibrary,
+  runSandboxed,
+  STRICT_METATABLE,
+  setGlobal,
+  switchGlobals,
+  toDisplayText,
+  toText,
+  truncateAtNul,
+  UncaughtError,
+} from '../../../lua/lua.ts';
+import { type FunctionDeclaration, registerFunction, registry } from './function-registry.ts';
+import { errorValue, fromLua } from './lua-conversion.ts';
+import { BASIC_API, FULL_API, redisGlobals, session } from './redis-api.ts';
+import type { ScriptHost } from './script-host.ts';
+import { type ScriptText, type ScriptValue, toBuffer } from './script-values.ts';
+
+export interface ScriptSource {
+  readonly sha: string;
+  /** Set if the source is a library: the function to run. */
+  readonly functionName?: string;
+  readonly text: Uint8Array;
+  /** The offset at which Lua begins, after a first line such as `#!lua flags=no-writes`. */
+  readonly luaFrom: number;
+}
+
+/** Strings have one character for each byte. */
+export interface ScriptInput {
+  readonly keys: readonly string[];
+  readonly args: readonly string[];
+  /** Runs with the same state draw the same random numbers. */
+  readonly randomState: number;
+}
+
+/** Some programs write their arguments into the script, so that every script is different. */
+const CACHED_SCRIPTS_MAX = 1_000;
+const CACHED_BYTES_MAX = 32 * 1024 * 1024;
+
+const FULL_GLOBALS = redisGlobals(readOnlyLibrary(FULL_API));
+const LOAD_API = readOnlyLibrary({ ...BASIC_API, register_function: registerFunction });
+LOAD_API.metatable = STRICT_METATABLE;
+const GLOBALS = {
+  script: newGlobals({ ...FULL_GLOBALS, KEYS: false, ARGV: false }),
+  libraryLoad: newGlobals(redisGlobals(LOAD_API)),
+  libraryFunction: newGlobals(FULL_GLOBALS),
+};
+
+/** Keeps compiled scripts by their SHA-1, and drops the oldest when there are too many. */
+export class CompiledScripts {
+  readonly #programs = new Map<string, Prototype>();
+  #bytes = 0;
+
+  /** Returns the compiled script or its syntax error. Throws what `limits` throws. */
+  compile({ sha, text, luaFrom, functionName }: ScriptSource, limits: Limits): Prototype | string {
+    const isLibrary = functionName !== undefined;
+    const key = isLibrary ? `library ${sha}` : sha;
+    const known = this.#programs.get(key);
+    if (known !== undefined) return known;
+    const source = Buffer.from(text.buffer, text.byteOffset, text.length).toString(
+      'latin1',
+      luaFrom,
+    );
+    const options = { globals: GLOBALS.script, limits, randomState: 0 };
+    const program = compile(source, isLibrary ? '@user_function' : '@user_script', options);
+    if (program instanceof LuaError) {
+      const message = toBuffer(String(program.value));
+      return isUtf8(message) ? message.toString() : printable(message);
+    }
+    this.#programs.set(key, program);
+    this.#bytes += program.chunk.bytes;
+    for (const [oldest, { chunk }] of this.#programs) {
+      if (this.#programs.size <= CACHED_SCRIPTS_MAX && this.#bytes <= CACHED_BYTES_MAX) break;
+      this.#programs.delete(oldest);
+      this.#bytes -= chunk.bytes;
+    }
+    return program;
+  }
+
+  clear(): void {
+    this.#programs.clear();
+    this.#bytes = 0;
+  }
+}
+
+/** Returns the reply of a script, which may be an error. Throws ValueLimitError, and as `host`. */
+export function runProgram(
+  program: Prototype,
+  input: ScriptInput & Pick<ScriptSource, 'sha' | 'functionName'>,
+  host: ScriptHost,
+): ScriptValue {
+  const { sha, functionName, randomState } = input;
+  const globals = functionName === undefined ? GLOBALS.script : GLOBALS.libraryLoad;
+  const reply = runSandboxed({ globals, limits: host, randomState }, () => {
+    const current = session.get();
+    current.host = host;
+    const outcome =
+      functionName === undefined
+        ? callScript(program, input)
+        : callLibraryFunction(program, functionName, input);
+    if (!(outcome instanceof UncaughtError)) return fromLua(firstResult(outcome), current.protocol);
+    const position = `on ${outcome.source}:${outcome.line}.`;
+    return errorValue(`${errorText(outcome)} script: ${functionName ?? sha}, ${position}`);
+  });
+  return reply instanceof LuaError ? engineFailure(reply) : reply;
+}
+
+/** Runs the top-level code of a library. Returns its functions or its error. Throws as `host`. */
+export function listFunctions(
+  program: Prototype,
+  host: ScriptHost,
+): readonly FunctionDeclaration[] | ScriptText {
+  const options = { globals: GLOBALS.libraryLoad, limits: host, randomState: 0 };
+  const listed = runSandboxed(options, () => {
+    session.get().host = host;
+    const outcome = callFunction(new Closure(program, []), NO_VALUES);
+    if (outcome instanceof UncaughtError) return errorValue(errorText(outcome));
+    return registry.get().declarations;
+  });
+  return listed instanceof LuaError ? engineFailure(listed) : listed;
+}
+
+function callScript(program: Prototype, { keys, args }: ScriptInput): Results | UncaughtError {
+  try {
+    setGlobal(GLOBALS.script, 'KEYS', toTable(keys));
+    setGlobal(GLOBALS.script, 'ARGV', toTable(args));
+    return callFunction(new Closure(program, []), NO_VALUES);
+  } finally {
+    setGlobal(GLOBALS.script, 'KEYS', false);
+    setGlobal(GLOBALS.script, 'ARGV', false);
+  }
+}
+
+/** Every call runs the top-level code again, so its locals cannot carry state between calls. */
+function callLibraryFunction(
+  program: Prototype,
+  name: string,
+  { keys, args }: ScriptInput,
+): Results | UncaughtError {
+  const loaded = callFunction(new Closure(program, []), NO_VALUES);
+  if (loaded instanceof UncaughtError) return loaded;
+  const registered = registry.get();
+  registered.isOpen = false;
+  switchGlobals(GLOBALS.libraryFunction);
+  return callFunction(registered.callbacks.get(name), [toTable(keys), toTable(args)]);
+}
+
+function toTable(words: readonly string[]): LuaTable {
+  const table = new LuaTable();
+  for (let at = 0; at < words.length; at++) {
+    const word = words[at] as string;
+    allocateString(word.length);
+    table.set(at + 1, word);
+  }
+  return table;
+}
+
+function errorText({ value }: LuaError): string {
+  if (!(value instanceof LuaTable)) return `ERR ${truncateAtNul(toDisplayText(value))}`;
+  return truncateAtNul(toText(value.get('err')) ?? 'ERR unknown error');
+}
+
+/** An error outside the script's own code, such as too little memory for its arguments. */
+function engineFailure({ value }: { readonly value: LuaValue }): ScriptText {
+  return { kind: 'error', text: `ERR ${String(value)}` };
+}

@@ -1,0 +1,18 @@
+// What a running script can ask of the server. It has no other way to reach anything outside Lua.
+
+import type { Limits } from '../../../lua/lua.ts';
+import type { Protocol, ScriptValue } from './script-values.ts';
+
+/** Our log level for each level of `redis.log`. */
+export const LOG_LEVELS = ['debug', 'debug', 'info', 'warn'] as const;
+export type LogLevel = (typeof LOG_LEVELS)[number];
+
+/** Words have one character for each byte. An exception stops the script, which cannot catch it. */
+export interface ScriptHost extends Limits {
+  call(words: readonly string[], protocol: Protocol): ScriptValue;
+  /** Whether the user may run the command; undefined if there is no such command. */
+  isAllowed(words: readonly string[]): boolean | undefined;
+  log(level: LogLevel, text: string): void;
+  /** The time for `os.clock`, from an arbitrary origin. */
+  seconds(): number;
+}

@@ -1,0 +1,150 @@
+// The values that scripts and commands exchange, in a form that is immutable and can be sent to a
+// thread. A script that restarts gets the same values again. Strings have one character for each
+// byte, as in Lua.
+
+import { isUtf8 } from 'node:buffer';
+import { bytesOf, lineWithBytes, type Reply, type ReplyNode } from '../reply.ts';
+
+export type Protocol = 2 | 3;
+
+export type ScriptValue =
+  | null
+  | boolean
+  | number
+  | string
+  | readonly ScriptValue[]
+  | ScriptText
+  /** The items of a map are keys and values in turn. */
+  | { readonly kind: 'set' | 'map'; readonly items: readonly ScriptValue[] };
+
+export interface ScriptText {
+  readonly kind: 'simple' | 'error' | 'double' | 'big-number' | 'verbatim';
+  /** A verbatim string begins with its format of three characters and a colon. */
+  readonly text: string;
+}
+
+/**
+ * Limits of a value that enters or leaves a script. A table can hold the same string or table many
+ * times, so the memory of the script does not bound the size of its reply.
+ */
+export const VALUE_BYTES_MAX = 64 * 1024 * 1024;
+export const VALUE_ITEMS_MAX = 500_000;
+/** Replies are converted and written recursively. */
+export const VALUE_DEPTH_MAX = 1_000;
+
+/** A value exceeds one of the limits above. The message is the text of the error reply. */
+export class ValueLimitError extends Error {
+  constructor(limit: keyof typeof LIMIT_TEXTS) {
+    super(`ERR ${LIMIT_TEXTS[limit]}; nothing was done [VALUE_TOO_LARGE]`);
+  }
+}
+
+const LIMIT_TEXTS = {
+  bytes: `a reply or command of a script has more than ${VALUE_BYTES_MAX} bytes: use smaller parts`,
+  items: `the reply of the script has more than ${VALUE_ITEMS_MAX} items: return smaller parts`,
+  depth: `reached lua stack limit: the reply nests more than ${VALUE_DEPTH_MAX} tables, or itself`,
+};
+
+const COMMAND_REPLY_TOO_LARGE: ScriptValue = {
+  kind: 'error',
+  text:
+    `ERR the reply has more than ${VALUE_BYTES_MAX} bytes, too many for a script ` +
+    '[VALUE_TOO_LARGE]',
+};
+const ITEM_BYTES = 16;
+const NOT_ASCII = /[^\0-\x7f]/;
+
+/**
+ * The reply of a command as a script sees it with the protocol that it has chosen: in RESP2, null
+ * is false, and maps and sets are arrays. A streamed reply must be complete. A reply that is too
+ * large becomes an error.
+ */
+export function toScriptValue(reply: Reply, protocol: Protocol): ScriptValue {
+  return bytesOf(reply) > VALUE_BYTES_MAX ? COMMAND_REPLY_TOO_LARGE : convert(reply, protocol);
+}
+
+function convert(reply: Reply, protocol: Protocol): ScriptValue {
+  if (reply === null) return protocol === 3 ? null : false;
+  if (typeof reply === 'number' || typeof reply === 'bigint') return Number(reply);
+  if (typeof reply === 'string') return toByteString(reply);
+  if (reply instanceof Uint8Array) return reply.toString('latin1');
+  if ('kind' in reply) return convertNode(reply, protocol);
+  return reply.map((item) => convert(item, protocol));
+}
+
+function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
+  const isResp3 = protocol === 3;
+  switch (reply.kind) {
+    case 'simple':
+    case 'error': {
+      const { kind, encoded, text } = reply;
+      return {
+        kind,
+        text: encoded?.toString('latin1', 1, encoded.length - 2) ?? toByteString(text),
+      };
+    }
+    case 'verbatim': {
+      const text = toByteString(reply.text);
+      return isResp3 ? { kind: 'verbatim', text: `${reply.format ?? 'txt'}:${text}` } : text;
+    }
+    case 'boolean':
+      return isResp3 ? reply.value : Number(reply.value);
+    case 'double':
+    case 'big-number':
+      return isResp3 ? { kind: reply.kind, text: reply.text } : reply.text;
+    case 'map':
+    case 'set': {
+      const flat = reply.kind === 'map' ? reply.entries.flat() : reply.items;
+      const items = flat.map((item) => convert(item, protocol));
+      return isResp3 ? { kind: reply.kind, items } : items;
+    }
+    default:
+      return convert(null, protocol);
+  }
+}
+
+function toByteString(text: string): string {
+  return NOT_ASCII.test(text) ? Buffer.from(text).toString('latin1') : text;
+}
+
+export function toBuffer(byteString: string): Buffer {
+  return Buffer.from(byteString, 'latin1');
+}
+
+/** The approximate memory of a value. */
+export function sizeOf(value: ScriptValue): number {
+  if (typeof value === 'string') return ITEM_BYTES + value.length;
+  if (value === null || typeof value !== 'object') return ITEM_BYTES;
+  if ('kind' in value) return sizeOf('text' in value ? value.text : value.items);
+  let bytes = ITEM_BYTES;
+  for (const item of value) bytes += sizeOf(item);
+  return bytes;
+}
+
+/** The result of a script as the reply to its client. */
+export function toReply(value: ScriptValue): Reply {
+  if (value === null) return null;
+  if (typeof value === 'string') return toBuffer(value);
+  if (typeof value === 'number') return Number.isSafeInteger(value) ? value : BigInt(value);
+  if (typeof value === 'boolean') return { kind: 'boolean', value };
+  if (!('kind' in value)) return value.map(toReply);
+  if ('text' in value) return textToReply(value);
+  const items = value.items.map(toReply);
+  if (value.kind === 'set') return { kind: 'set', items };
+  const entries = Array.from({ length: items.length / 2 }, (_, at) => {
+    return [items[2 * at] as Reply, items[2 * at + 1] as Reply] as const;
+  });
+  return { kind: 'map', entries };
+}
+
+function textToReply({ kind, text }: ScriptText): Reply {
+  const bytes = toBuffer(text);
+  if (kind === 'double' || kind === 'big-number') return { kind, text: bytes.toString() };
+  if (kind !== 'verbatim') {
+    return isUtf8(bytes) ? { kind, text: bytes.toString() } : lineWithBytes(kind, text);
+  }
+  const content = bytes.subarray(4);
+  // A verbatim reply is text, so other bytes are sent as a plain string.
+  if (!isUtf8(content) || NOT_ASCII.test(text.slice(0, 3))) return content;
+  return { kind, format: text.slice(0, 3), text: content.toString() };
+}
