@@ -93,6 +93,8 @@ export interface PlainAnswerCounts {
   putsConfirmed: number;
   /** Puts that left their batch and became writes of their own. */
   putsResumed: number;
+  /** Deletes that a batch took. */
+  deletes: number;
 }
 
 const NOBODY: ReadonlyMap<string, number> = new Map();
@@ -108,6 +110,7 @@ export class History {
     getsRepeated: 0,
     putsConfirmed: 0,
     putsResumed: 0,
+    deletes: 0,
   };
   readonly writes: WriteRecord[] = [];
   readonly flushes: FlushRecord[] = [];

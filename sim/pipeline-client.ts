@@ -1,7 +1,8 @@
 // A client that sends pipelines: some reads and writes at once, without waiting for their answers,
 // to one node, as plain requests (replication/batch/turn-batches.ts). It does what the Redis server
-// does for a connection (server/resp/plain-commands.ts): a request that is not taken, or a put of a
-// key that is being read, waits until all earlier answers are final, and goes the usual way.
+// does for a connection (server/resp/plain-commands.ts): a request that is not taken, a put of a
+// key that is being read, and a request that would overlap a delete of its key wait until all
+// earlier answers are final, and go the usual way.
 //
 // Its puts have no context and replace all that the coordinator knows. In the siblings keyspace
 // they therefore have keys of their own: the other clients say what they have seen.
@@ -14,7 +15,7 @@
 import type { KeyspaceNumber } from '../src/base/ids.ts';
 import type { MaybePromise } from '../src/base/maybe-promise.ts';
 import type { Node } from '../src/node/node.ts';
-import type { Failure, GetOutcome, WriteOutcome } from '../src/node/store.ts';
+import type { Change, Failure, GetOutcome, WriteOutcome } from '../src/node/store.ts';
 import { withTimeout } from './clients.ts';
 import { LATEST, SIBLINGS, type SimCluster } from './cluster.ts';
 import { type History, isAfter, mayHaveMissed, type WriteRecord } from './history.ts';
@@ -39,7 +40,7 @@ export interface PipelineOptions {
   readonly isHasty?: boolean | undefined;
 }
 
-/** A request of a pipeline: a put if it has a record, otherwise a read. */
+/** A request of a pipeline: a write if it has a record, otherwise a read. */
 interface Sent {
   readonly keyspace: KeyspaceNumber;
   readonly key: string;
@@ -51,6 +52,8 @@ interface Sent {
 
 const REQUESTS_MAX = 8;
 const SIBLINGS_CHANCE = 0.3;
+/** Of the writes in the keyspace with the rule `latest`. */
+const DELETE_CHANCE = 0.15;
 const BLIND_KEYS = ['blind-a', 'blind-b'];
 const PIPELINE_CHANCE = 0.8;
 
@@ -95,10 +98,11 @@ export class PipelineClient {
     for (let i = 0; i < count && !isOver; i++) {
       const sent = this.#begin(all);
       all.push(sent);
-      const isBeingRead = taken.some((other, index) => {
-        return !other.put && other.key === sent.key && !pipeline.isFinal(index);
+      const mustWait = taken.some((other, index) => {
+        if (other.key !== sent.key || pipeline.isFinal(index)) return false;
+        if (isDelete(other) || isDelete(sent)) return true;
+        return sent.put !== undefined && !other.put && !this.#options.isHasty;
       });
-      const mustWait = sent.put !== undefined && isBeingRead && !this.#options.isHasty;
       if (!mustWait && this.#take(pipeline, sent, taken)) continue;
       isOver = !(await this.#allFinal(pipeline));
       if (!isOver) await this.#sendAlone(node, sent);
@@ -117,7 +121,8 @@ export class PipelineClient {
     const key = this.#random.pick(isLatest ? this.#keys : BLIND_KEYS);
     const startMs = this.#world.nowMs;
     if (this.#random.chance(0.5)) return { keyspace, key, startMs, put: undefined };
-    const value = this.#history.freshValue();
+    const deletes = isLatest && this.#random.chance(DELETE_CHANCE);
+    const value = deletes ? undefined : this.#history.freshValue();
     const follows = lastPut(before, key);
     const intent = { keyspace, key, value, seen: undefined, startMs, follows };
     const put = this.#history.begin(intent);
@@ -127,9 +132,10 @@ export class PipelineClient {
   #take(pipeline: PlainPipeline, sent: Sent, taken: Sent[]): boolean {
     const { keyspace, key, put } = sent;
     taken.push(sent);
-    const isTaken = put
-      ? pipeline.put(keyspace, key, put.value as string)
-      : pipeline.get(keyspace, key);
+    let isTaken: boolean;
+    if (put === undefined) isTaken = pipeline.get(keyspace, key);
+    else if (put.value === undefined) isTaken = pipeline.delete(keyspace, key);
+    else isTaken = pipeline.put(keyspace, key, put.value);
     if (!isTaken) taken.pop();
     else if (!put) this.#history.reads += 1;
     return isTaken;
@@ -146,10 +152,10 @@ export class PipelineClient {
   async #sendAlone(node: Node, sent: Sent): Promise<void> {
     const { keyspace, put } = sent;
     const key = Buffer.from(sent.key);
-    const change = put && { value: Buffer.from(put.value as string), expiresAt: 0 };
+    const change = put && changeOf(put);
     if (!put) this.#history.reads += 1;
     const outcome: MaybePromise<GetOutcome | WriteOutcome> = change
-      ? node.write({ keyspace, key, change: { kind: 'put', ...change } })
+      ? node.write({ keyspace, key, change })
       : node.get({ keyspace, key });
     this.#concludeWith(sent, await withTimeout(this.#world, this.#history, outcome));
   }
@@ -158,7 +164,8 @@ export class PipelineClient {
     const { plainAnswers } = this.#history;
     const { put } = sent;
     if (answer.kind === 'corrected') {
-      if (put) plainAnswers.putsResumed += 1;
+      if (isDelete(sent)) plainAnswers.deletes += 1;
+      else if (put) plainAnswers.putsResumed += 1;
       else plainAnswers.getsRepeated += 1;
       this.#concludeWith(sent, answer.outcome);
     } else if (answer.kind === 'written') {
@@ -216,6 +223,15 @@ export class PipelineClient {
       history.violations.push(`${what} comes after ${last.value} of the same pipeline`);
     }
   }
+}
+
+function isDelete({ put }: Sent): boolean {
+  return put !== undefined && put.value === undefined;
+}
+
+function changeOf({ value }: WriteRecord): Change {
+  if (value === undefined) return { kind: 'delete' };
+  return { kind: 'put', value: Buffer.from(value), expiresAt: 0 };
 }
 
 function lastPut(requests: readonly Sent[], key: string): WriteRecord | undefined {

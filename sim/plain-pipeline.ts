@@ -71,6 +71,12 @@ export class PlainPipeline implements ExpectedAnswers {
     return this.#node.plain.put(keyspace, this.#key, this.#value, this);
   }
 
+  delete(keyspace: KeyspaceNumber, key: string): boolean {
+    this.#keyspace = keyspace;
+    this.#key.pointAt(Buffer.from(`<${key}>`), 1, Buffer.byteLength(key));
+    return this.#node.plain.delete(keyspace, this.#key, this);
+  }
+
   /** Resolves when every answer is final. */
   done(): Promise<void> {
     if (this.#open === 0) return Promise.resolve();

@@ -7,7 +7,7 @@ import { hasCode } from '../base/errors.ts';
 import { mutants } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { actorOf, type Dot, nodeNumberOf } from './dot.ts';
-import { decodeObject, encodeObject } from './object-format.ts';
+import { decodeObject, encodeObject, hasOrigins } from './object-format.ts';
 import {
   isReplacedBy,
   PlainObject,
@@ -24,6 +24,7 @@ import {
   type StoredObject,
   writeSibling,
 } from './siblings.ts';
+import { successorOf } from './successor.ts';
 import {
   CUT,
   cutOf,
@@ -35,6 +36,7 @@ import {
 const NODES = 4;
 const NUMBERS = [1, 2, 130, 2 ** 21 - 1];
 const NO_VALUE = Buffer.alloc(0);
+const ONE = Buffer.from('1');
 
 interface Step {
   readonly kind:
@@ -177,7 +179,7 @@ function successor(known: PlainObject | undefined, put: PlainPut): Buffer | unde
 function putOf({ actor, counter }: Dot, time: number, value: Buffer, expiresAt = 0): PlainPut {
   const padded = Buffer.concat([Buffer.from('<'), value, Buffer.from('>')]);
   const span = { value: padded, valueFrom: 1, valueLength: value.length };
-  return { actor, counter, time, expiresAt, ...span };
+  return { isDelete: false, actor, counter, time, expiresAt, ...span };
 }
 
 /** What encodes to the object after the put, according to siblings.ts. */
@@ -192,6 +194,41 @@ function hasSeveralIncarnations({ context }: StoredObject, { actor }: Dot): bool
   const isOther = (each: Dot) => nodeNumberOf(each.actor) === node && each.actor !== actor;
   return hasEarlierIncarnations(context) || context.some(isOther);
 }
+
+test('a put over a counter has the bytes of successorOf, or is declined', () => {
+  const anyWrite = fc.record({
+    at: fc.nat(1),
+    kind: fc.constantFrom('put', 'put', 'add', 'derived add', 'merge'),
+    amount: fc.constantFrom(1n, -300n, 2n ** 62n),
+    time: fc.nat(12),
+  });
+  const seen = { written: 0, declined: 0 };
+  const property = fc.property(fc.array(anyWrite, { maxLength: 16, size: 'max' }), (writes) => {
+    const objects = [EMPTY_OBJECT, EMPTY_OBJECT];
+    for (const [step, { at, kind, amount, time }] of writes.entries()) {
+      const known = objects[at]!;
+      if (kind === 'merge') {
+        objects[at] = keepLatest(mergeObjects(known, objects[1 - at]!));
+        continue;
+      }
+      const dot = { actor: actorOf(at + 1, 1), counter: step + 1 };
+      const write = { dot, time: time + 1, expiresAt: 0, isTombstone: false, value: ONE };
+      const sibling = successorOf(known, write, {
+        ...{ keepsLatest: true, mayCount: kind !== 'put', purgedTime: 0, nowMs: 0 },
+        order:
+          kind === 'derived add' || (kind === 'add' && hasOrigins(known)) ? 'derived' : 'blind',
+        effect: kind === 'put' ? undefined : amount,
+      });
+      objects[at] = writeSibling(known, known.context, sibling);
+      if (kind !== 'put' || !read(before, encodeObject(known)) || !before.isCounted) continue;
+      const bytes = successor(before, putOf(dot, write.time, ONE));
+      if (bytes !== undefined) assert.deepEqual(bytes, encodeObject(objects[at]));
+      seen[bytes === undefined ? 'declined' : 'written'] += 1;
+    }
+  });
+  fc.assert(property, { numRuns: 500 });
+  assert.ok(Math.min(seen.written, seen.declined) > 20, JSON.stringify(seen));
+});
 
 for (const rule of RULES) {
   test(`rule ${rule.name}: an object is read as decodeObject does`, () => {
@@ -234,6 +271,30 @@ for (const rule of RULES) {
     assert.ok(plain > all / 2, `${plain} of ${all} successors were plain`);
   });
 
+  test(`rule ${rule.name}: a tombstone has the bytes of a blind delete`, () => {
+    let count = 0;
+    const origins = fc.option(fc.record({ age: fc.nat(5), node: fc.constantFrom(0, ...NUMBERS) }));
+    const property = fc.property(anySteps, anyScale, fc.nat(12), origins, (steps, scale, t, o) => {
+      for (const { object, actor, counter } of run(steps, scale, rule).replicas) {
+        const [value] = object.siblings;
+        if (!isPlain(object) || value === undefined || value.isTombstone) continue;
+        const origin = o ? { time: Math.max(0, value.time - o.age), node: o.node } : undefined;
+        const known = { context: object.context, siblings: [{ ...value, origin }] };
+        const [dot, time] = [{ actor, counter: counter + 1 }, scale.time + t];
+        assert.ok(read(before, encodeObject(known)));
+        const bytes = successor(before, { ...putOf(dot, time, NO_VALUE), isDelete: true });
+        if (bytes === undefined) continue;
+        const write = { dot, time, expiresAt: 0, isTombstone: true, value: NO_VALUE };
+        const options = { keepsLatest: rule.name === 'latest', mayCount: false, purgedTime: 0 };
+        const sibling = successorOf(known, write, { ...options, order: 'blind-delete', nowMs: 0 });
+        assert.deepEqual(bytes, encodeObject(writeSibling(known, known.context, sibling)));
+        count += 1;
+      }
+    });
+    fc.assert(property, { numRuns: 200 });
+    assert.ok(count > 100, `${count} tombstones`);
+  });
+
   test(`rule ${rule.name}: an absent key is succeeded and replaced as its watermark is`, () => {
     const seen = { successors: 0, replaced: 0, kept: 0 };
     const property = fc.property(anySteps, anyScale, fc.nat(), (steps, scale, n) => {
@@ -246,10 +307,10 @@ for (const rule of RULES) {
         assert.equal(bytes === undefined, hasSeveralIncarnations(absent, dot));
         if (bytes) assert.deepEqual(bytes, succeeded(absent, dot, scale.time + 1, NO_VALUE));
         seen.successors += bytes ? 1 : 0;
-        const theirs = states[n % states.length]!;
-        if (!read(other, encodeObject(theirs))) continue;
+        const earlier = { context: states[n % states.length]!.context, siblings: [] };
+        if (!before.readAbsent(earlier.context) || !read(other, encodeObject(object))) continue;
         const isReplaced = isReplacedBy(before, other);
-        if (isReplaced) assert.deepEqual(mergeObjects<Sibling>(absent, theirs), theirs);
+        if (isReplaced) assert.deepEqual(mergeObjects<Sibling>(earlier, object), object);
         seen[isReplaced ? 'replaced' : 'kept'] += 1;
       }
     });

@@ -18,6 +18,7 @@ import {
 import type { HybridTime } from './hybrid-clock.ts';
 import {
   BLIND_DELETE,
+  COUNTED_FORMAT,
   COUNTED_ORIGIN_FORMAT,
   DERIVED,
   EXPIRES,
@@ -61,10 +62,13 @@ export class PlainObject {
   time: HybridTime = 0;
   expiresAt = 0;
   isTombstone = false;
-  /** Whether a counter follows the value. Only the general code can write over it. */
+  /** Whether the table of a counter follows the value. */
   isCounted = false;
   /** Whether the sibling stores an origin (origin.ts). */
   hasOrigins = false;
+  /** The origin of a derived write. `originTime` is −1 for a blind write, which is its own. */
+  originTime = -1;
+  originNode = 0;
 
   /** The entries of the context; the offsets, in `bytes`, have one more for the end. */
   entryCount = 0;
@@ -138,6 +142,28 @@ export class PlainObject {
     return true;
   }
 
+  /**
+   * Whether the table of the counter is as a blind put leaves it (counter-format.ts): the put is
+   * the base, and has seen every share. The next blind put then leaves the same bytes.
+   */
+  hasSettledCounter(): boolean {
+    if (this.hasOrigins) return false;
+    const end = this.from + this.length;
+    this.#at = this.valueFrom + this.valueLength;
+    const head = this.#varint(end);
+    if (head < 2 || head % 2 !== 0) return false;
+    if (this.#varint(end) !== 1 || this.#varint(end) !== 1) return false;
+    for (let shares = head / 2 - 1; shares > 0; shares--) {
+      // The node, its incarnation and its first dot.
+      for (let i = 0; i < 3; i++) if (this.#varint(end) < 0) return false;
+      const span = this.#varint(end);
+      const sum = this.#varint(end);
+      if (span < 0 || sum < 0) return false;
+      if (this.#varint(end) !== span + 1 || this.#varint(end) !== sum) return false;
+    }
+    return this.#at === end;
+  }
+
   #readContext(end: number): boolean {
     const count = this.bytes[this.from + 1] as number;
     if (count === 0 || count > ENTRIES_MAX) return false;
@@ -208,18 +234,22 @@ export class PlainObject {
       this.expiresAt = this.#varint(end);
       if (this.expiresAt <= 0) return false;
     }
-    if (this.hasOrigins && !this.#skipOrigins(flags, end)) return false;
+    this.originTime = -1;
+    if (this.hasOrigins && !this.#readOrigins(flags, end)) return false;
     this.versionEnd = this.#at;
     return true;
   }
 
-  /** A write that covers the object follows it whatever its origin is, so none is kept here. */
-  #skipOrigins(flags: number, end: number): boolean {
+  /** Keeps the origin of the write, and skips the origin of a deleted value. */
+  #readOrigins(flags: number, end: number): boolean {
     const count = ((flags & DERIVED) !== 0 ? 1 : 0) + ((flags & BLIND_DELETE) !== 0 ? 1 : 0);
     for (let i = 0; i < count; i++) {
       const distance = this.#varint(end);
       const node = this.#varint(end);
       if (distance < 0 || distance > this.time || node < 0 || node > NODE_NUMBER_MAX) return false;
+      if (i > 0 || (flags & DERIVED) === 0) continue;
+      this.originTime = this.time - distance;
+      this.originNode = node;
     }
     return count > 0;
   }
@@ -265,6 +295,8 @@ export class PlainObject {
 
 /** A put that replaces everything known of the key. One object is reused for many. */
 export interface PlainPut {
+  /** Writes a tombstone over a live value instead, in the order `blind-delete` (successor.ts). */
+  isDelete: boolean;
   actor: Actor;
   counter: number;
   time: HybridTime;
@@ -277,16 +309,17 @@ export interface PlainPut {
 
 /** The most bytes that writeSuccessor needs. */
 export function successorBytesMax(before: PlainObject | undefined, put: PlainPut): number {
-  const known = before === undefined ? 0 : before.versionEnd - before.from;
+  let known = before === undefined ? 0 : before.versionEnd - before.from;
+  if (before?.isCounted) known = before.length - before.valueLength;
   return ENTRIES_FROM + known + ENTRY_BYTES_MAX + AFTER_CONTEXT_BYTES_MAX + put.valueLength;
 }
 
 /**
  * Writes the encoded object after `put` to `target` at `at`, where successorBytesMax() must fit.
  * Returns the end, or 0 if the general code must do it: if the context has several entries of a
- * node or another incarnation of this one, if it knows this write or a later one of the actor, or
- * if it would get too long for PlainObject.read. `before` is the stored object, undefined if the
- * key is absent and nothing is known of it.
+ * node or another incarnation of this one, if it knows this write or a later one of the actor, if
+ * it has a counter that is not settled, or if it would get too long for PlainObject.read. `before`
+ * is the stored object, undefined if the key is absent and nothing is known of it.
  */
 export function writeSuccessor(
   target: Buffer,
@@ -296,13 +329,15 @@ export function writeSuccessor(
 ): number {
   assert(at + successorBytesMax(before, put) <= target.length, 'there is room for the successor');
   const { actor, counter } = put;
-  target[at] = FORMAT;
+  target[at] = put.isDelete ? ORIGIN_FORMAT : FORMAT;
   if (before === undefined) {
+    assert(!put.isDelete, 'a blind delete has found a value');
     target[at + 1] = 1;
     const contextEnd = writeEntry(target, at + ENTRIES_FROM, actor, counter, 0);
     return writeSibling(target, contextEnd, 0, before, put);
   }
-  if (before.isCounted || before.hasEarlierIncarnations) return 0;
+  if (before.hasEarlierIncarnations) return 0;
+  if (before.isCounted && (put.isDelete || !before.hasSettledCounter())) return 0;
   if (before.time >= Number.MAX_SAFE_INTEGER) return 0;
 
   const { entryCount, actors, offsets, bytes } = before;
@@ -323,7 +358,11 @@ export function writeSuccessor(
   end = writeEntry(target, end, actor, counter, mark);
   const rest = isKnown ? index + 1 : index;
   end = copyBytes(target, end, bytes, offsets[rest]!, offsets[entryCount]!);
-  return writeSibling(target, end, index, before, put);
+  end = writeSibling(target, end, index, before, put);
+  if (!before.isCounted) return end;
+  target[at] = COUNTED_FORMAT;
+  const tableFrom = before.valueFrom + before.valueLength;
+  return copyBytes(target, end, bytes, tableFrom, before.from + before.length);
 }
 
 /**
@@ -386,6 +425,13 @@ function writeSibling(
   target[at + 8] = low >>> 16;
   target[at + 9] = low >>> 8;
   target[at + 10] = low;
+  if (put.isDelete && before !== undefined) {
+    const isBlind = before.originTime < 0;
+    target[at + 1] = TOMBSTONE | BLIND_DELETE;
+    const end = writeVarint(target, at + 11, time - (isBlind ? before.time : before.originTime));
+    const node = isBlind ? nodeNumberOf(before.dotActor as Actor) : before.originNode;
+    return writeVarint(target, end, node);
+  }
   const { expiresAt, value, valueFrom, valueLength } = put;
   const timesEnd = expiresAt === 0 ? at + 11 : writeVarint(target, at + 11, expiresAt);
   const end = writeVarint(target, timesEnd, valueLength);

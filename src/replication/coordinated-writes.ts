@@ -67,7 +67,7 @@ export class CoordinatedWrites {
   readonly #ownDisk: DeadlineSweep;
   readonly #stores: StoreBatches;
   readonly #succession: Succession;
-  readonly #checks: CopyChecks;
+  readonly checks: CopyChecks;
 
   constructor(context: ReplicationContext, dependencies: CoordinatedWriteDependencies) {
     const { ownDisk, reader } = dependencies;
@@ -79,7 +79,7 @@ export class CoordinatedWrites {
     this.#ownDisk = ownDisk;
     this.#stores = dependencies.stores;
     this.#succession = new Succession(context);
-    this.#checks = new CopyChecks({ context, ownDisk, reader });
+    this.checks = new CopyChecks({ context, ownDisk, reader });
   }
 
   /** Not an async function, since most writes wait for nothing before they are replicated. */
@@ -108,8 +108,8 @@ export class CoordinatedWrites {
   }
 
   /**
-   * Continues a plain put that this node has written and sent in a batch to `holders`. The caller
-   * passes the answers of the others to `write`.
+   * Continues a plain put or delete that this node has written and sent in a batch to `holders`.
+   * The caller passes the answers of the others to `write`.
    */
   resumePut(
     request: WriteRequest,
@@ -118,7 +118,9 @@ export class CoordinatedWrites {
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // Meanwhile the slot may have moved away from this node.
     const located = { ...this.#placement.locate(request, true), primaries: holders, holders };
-    const terms = this.#onTopIfMissed(request, located, { need, deadlineMs, targets: NOBODY });
+    const given = { need, deadlineMs, targets: NOBODY };
+    // A delete has read a quorum first, so what its replicas report is concurrent with it.
+    const terms = needsRead(request) ? given : this.#onTopIfMissed(request, located, given);
     const write = new ReplicatedWrite(this.#context, minted, this.#writeTerms(located, terms));
     return { write, outcome: write.resume() };
   }
@@ -245,7 +247,7 @@ export class CoordinatedWrites {
       if (!read.isBehind) return { ...read, kind: 'not-applied' };
       terms.mayDerive = false;
     }
-    const isCurrent = !isMerged && (await this.#checks.isCurrent(keyspace, located.at, need));
+    const isCurrent = !isMerged && (await this.checks.isCurrent(keyspace, located.at, need));
     if (isCurrent) return this.#writeAndReplicate(request, located, terms);
     const read = await this.#readIntoCopy(located, { need, deadlineMs });
     if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };

@@ -88,6 +88,15 @@ export class Coordinator {
     return this.#linear.reigns;
   }
 
+  get checks(): CoordinatedWrites['checks'] {
+    return this.#writer.checks;
+  }
+
+  /** See EditSupport.mayDerive(). */
+  mayDerive(): boolean {
+    return this.#edits.mayDerive();
+  }
+
   get forwardHedger(): Hedger {
     return this.#forwarder.hedger;
   }
@@ -259,6 +268,18 @@ export class Coordinator {
     const place = this.#placeOf(request);
     if (!place.keyspace.isLinearizable) return this.transactor.runForwarded(request);
     return this.#linear.transactForwarded(request, place, lateMs);
+  }
+
+  /**
+   * Repeats a delete that the member `lost` may have executed, at the primaries after it. The
+   * request must have `before`, so that it spares what was written since the first attempt.
+   */
+  retryDelete(request: WriteRequest, lost: MemberIndex): Promise<WriteOutcome> {
+    const located = this.#placement.locate(request, true);
+    const need = this.#placement.needOfWrite(request, located);
+    const { keyspace, primaries } = located;
+    const rest = primaries.slice(primaries.indexOf(lost) + 1);
+    return this.#forwarder.retry({ keyspace, need }, this.#placement.withHome(request), rest);
   }
 
   resumePut: CoordinatedWrites['resumePut'] = (...put) => this.#writer.resumePut(...put);

@@ -87,7 +87,7 @@ export class Forwarder {
       if (answer.kind === 'lost' && answer.wasSent) {
         const isOver = isLate || !mayRepeat(terms.keyspace, request);
         const rest = isOver ? [] : members.slice(place + 1);
-        return this.#retry(terms, { ...request, before }, rest);
+        return this.retry(terms, { ...request, before }, rest);
       }
       if (answer.kind === 'lost' && (isLate || (needsRead(request) && view.isAlive(member)))) {
         return { ...unwritten, why: NO_RESPONSE };
@@ -111,7 +111,7 @@ export class Forwarder {
   }
 
   /** Repeats a write that may have succeeded: indeterminate unless the repetition succeeds. */
-  async #retry(
+  async retry(
     terms: ForwardedTerms,
     request: WriteRequest,
     members: readonly MemberIndex[],

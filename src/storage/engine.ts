@@ -161,6 +161,11 @@ export interface Engine extends Reader {
    */
   peek(key: KeySpan, found: StoredSpan): Peeked;
   /**
+   * Reads the table blocks that peek() needs for the key into the cache, but no large value.
+   * Undefined if there is nothing to wait for. Never rejects.
+   */
+  load(at: EngineKey): Promise<unknown> | undefined;
+  /**
    * Writes one put or removal whose key and value lie in larger buffers; both are copied. `time` is
    * that of write(). Returns the sequence of the write, or 0 if write() must take it: the engine is
    * short of space, would delay or refuse writes, has to seal a memtable, or is not open. Nothing

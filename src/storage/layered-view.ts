@@ -104,6 +104,21 @@ export class LayeredView implements Reader {
     return this.tables.all.length === 0 ? 'absent' : this.#peekTables(key, after, found);
   }
 
+  /** See Engine.load. */
+  load(at: EngineKey): Promise<unknown> | undefined {
+    if (this.tables.all.length === 0) return undefined;
+    if (this.#inMemory.some((memtable) => memtable.get(at) !== undefined)) return undefined;
+    const key = tableKeyOf(at);
+    const lookup = { key, hash: hashOfTableKey(key), after: this.#drops.sequenceAt(at) };
+    try {
+      const found = this.#reading(() => this.tables.get(lookup));
+      return found instanceof Promise ? found.catch(() => undefined) : undefined;
+    } catch {
+      // Whatever cannot be read, get() finds it again and reports it.
+      return undefined;
+    }
+  }
+
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
     return this.#reading(() => {
       const largeValues = new LargeValueReads(

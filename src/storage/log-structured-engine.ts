@@ -261,6 +261,10 @@ export class LogStructuredEngine implements Engine {
     return this.#view.peek(key, found);
   }
 
+  load(at: EngineKey): Promise<unknown> | undefined {
+    return this.#view.load(at);
+  }
+
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
     return this.#view.scan(range, limits);
   }

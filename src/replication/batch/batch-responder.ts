@@ -11,8 +11,8 @@ import type { ReplicationContext } from '../context.ts';
 import { ItemReader } from '../protocol/batch-items.ts';
 import type { ClusterView } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import type { ItemsRequest, OtherCopy, Reply, StoreRequest } from '../protocol/messages.ts';
-import { PlainCopies } from '../replica/plain-copies.ts';
+import type { ItemsRequest, KeyAt, OtherCopy, Reply, StoreRequest } from '../protocol/messages.ts';
+import { DIFFERS, ON_DISK, PlainCopies } from '../replica/plain-copies.ts';
 
 export class BatchResponder {
   readonly #context: ReplicationContext;
@@ -58,23 +58,52 @@ export class BatchResponder {
 
   /**
    * Names the items whose versions differ from those here, or that this node cannot compare now.
+   * The copies that are on the disk are read concurrently.
    */
   compareMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
-    const { rebuild, replica, view } = this.#context;
+    const { rebuild, view } = this.#context;
     const reader = new ItemReader(keyspace, items);
-    let last = 0;
-    let differing: number[] | undefined;
+    const compared: Compared = { differing: [], lastSequence: 0 };
+    let reads: Promise<void>[] | undefined;
     while (reader.next()) {
       const { key, value, index } = reader;
-      const sequence = rebuild.isRebuilding(key) ? -1 : this.#copies.compare(key, value);
-      if (sequence > last) last = sequence;
-      if (sequence >= 0) continue;
-      differing ??= [];
-      differing.push(index);
+      const sequence = rebuild.isRebuilding(key) ? DIFFERS : this.#copies.compare(key, value);
+      if (sequence !== ON_DISK) {
+        addResult(compared, index, sequence);
+        continue;
+      }
+      // Copied, because the frame is used again while these wait for the disk.
+      const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+      const reading = this.#compareOnDisk(at, Buffer.from(value.view()));
+      (reads ??= []).push(reading.then((each) => addResult(compared, index, each)));
     }
-    const reply = differing === undefined ? NONE_DIFFERS : { kind: 'compared-many', differing };
-    const durable = replica.whenKept(view.keyspace(keyspace), { sequence: last });
-    return durable === undefined ? (reply as Reply) : durable.then(() => reply as Reply);
+    const reply = () => this.#replyWhenDurable(view.keyspace(keyspace), compared);
+    return reads === undefined ? reply() : Promise.all(reads).then(reply);
+  }
+
+  /**
+   * As PlainCopies.compare(). A copy that cannot be read differs, and the repeated read says why.
+   */
+  async #compareOnDisk(at: KeyAt, version: Buffer): Promise<number> {
+    const { engine, rebuild } = this.#context;
+    try {
+      const stored = await engine.get(at);
+      if (rebuild.isRebuilding(at)) return DIFFERS;
+      if (stored === undefined) return version.length === 0 ? 0 : DIFFERS;
+      // An object begins with its version, and no version is a prefix of another.
+      const isSame = version.length > 0 && version.equals(stored.value.subarray(0, version.length));
+      return isSame ? stored.sequence : DIFFERS;
+    } catch (error) {
+      if (error instanceof KvorumError) return DIFFERS;
+      throw error;
+    }
+  }
+
+  #replyWhenDurable(keyspace: Keyspace, compared: Compared): MaybePromise<Reply> {
+    const differing = compared.differing.sort((a, b) => a - b);
+    const reply = { kind: 'compared-many', differing } as const;
+    const durable = this.#context.replica.whenKept(keyspace, { sequence: compared.lastSequence });
+    return durable === undefined ? reply : durable.then(() => reply);
   }
 
   async #storeOne(index: number, request: StoreRequest): Promise<OtherCopy | undefined> {
@@ -109,4 +138,15 @@ export function notHeld(): KvorumError {
 }
 
 const ALL_STORED: Reply = { kind: 'stored-many', others: [] };
-const NONE_DIFFERS: Reply = { kind: 'compared-many', differing: [] };
+
+interface Compared {
+  /** Indexes of items. */
+  readonly differing: number[];
+  /** Sequence of the latest copy that was equal. It must be durable before the reply leaves. */
+  lastSequence: number;
+}
+
+function addResult(compared: Compared, index: number, sequence: number): void {
+  if (sequence === DIFFERS) compared.differing.push(index);
+  else if (sequence > compared.lastSequence) compared.lastSequence = sequence;
+}

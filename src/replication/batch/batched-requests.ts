@@ -8,6 +8,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { readVector, type VersionVector } from '../../causality/version-vector.ts';
 import {
+  type Change,
   type ExpectedAnswers,
   type Failure,
   type FoundCopy,
@@ -61,7 +62,7 @@ export class BatchedRequests implements ExpectedAnswers {
     return this.#last as MaybePromise<GetOutcome>;
   }
 
-  /** The same for a write of a value, which never expires unless a time is given. */
+  /** The same for a write of a value, which gets the default expiry unless a time is given. */
   put(key: Buffer, value: Buffer, expiresAt = 0): Promise<WriteOutcome> | undefined {
     if (Math.max(key.length, value.length) > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
@@ -69,6 +70,46 @@ export class BatchedRequests implements ExpectedAnswers {
     valueSpan.expiresAt = expiresAt;
     if (!this.#plain.put(this.#keyspace, keySpan, valueSpan, this)) return undefined;
     return this.#last as Promise<WriteOutcome>;
+  }
+
+  /** The same for a delete. */
+  delete(key: Buffer): Promise<WriteOutcome> | undefined {
+    if (key.length > PART_BYTES_MAX) return undefined;
+    keySpan.pointAt(key);
+    if (!this.#plain.delete(this.#keyspace, keySpan, this)) return undefined;
+    return this.#last as Promise<WriteOutcome>;
+  }
+
+  /** Reads in a batch, if necessary after waiting for the disk, and otherwise by `alone`. */
+  getOr(key: Buffer, alone: () => MaybePromise<GetOutcome>): MaybePromise<GetOutcome> {
+    return this.get(key) ?? this.#retryAfterLoad(key, () => this.get(key), alone);
+  }
+
+  /** The same for a change without a condition. Batches take puts and deletes. */
+  writeOr(
+    key: Buffer,
+    change: Change,
+    alone: () => MaybePromise<WriteOutcome>,
+  ): MaybePromise<WriteOutcome> {
+    let attempt: () => Promise<WriteOutcome> | undefined;
+    if (change.kind === 'delete') attempt = () => this.delete(key);
+    else if (change.kind !== 'put' || change.expiresAt === 'keep' || change.expiresAt === 0) {
+      return alone();
+    } else {
+      const expiresAt = change.expiresAt === 'default' ? 0 : change.expiresAt;
+      attempt = () => this.put(key, change.value, expiresAt);
+    }
+    return attempt() ?? this.#retryAfterLoad(key, attempt, alone);
+  }
+
+  #retryAfterLoad<Outcome>(
+    key: Buffer,
+    attempt: () => MaybePromise<Outcome> | undefined,
+    alone: () => MaybePromise<Outcome>,
+  ): MaybePromise<Outcome> {
+    keySpan.pointAt(key);
+    const loading = this.#plain.load(this.#keyspace, keySpan);
+    return loading === undefined ? alone() : loading.then(() => attempt() ?? alone());
   }
 
   expectValue(copy: FoundCopy, receipt: Receipt, isFinal: boolean): number {

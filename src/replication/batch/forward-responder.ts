@@ -3,6 +3,8 @@
 //
 // A request that the fast path declines is reported as not executed, and its sender repeats it
 // alone. So are all later requests of its slot if it is a put, because they must not overtake it.
+// If a request is declined because its copy is on the disk, the copies of all remaining requests
+// are read concurrently, and the batch continues with that request.
 
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -12,7 +14,12 @@ import { type VersionVector, writeVector } from '../../causality/version-vector.
 import type { KeySpan } from '../../storage/engine.ts';
 import type { Admission } from '../admission.ts';
 import { ItemReader } from '../protocol/batch-items.ts';
-import { RESULTS, readOperation, readPutItem } from '../protocol/forwarded-items.ts';
+import {
+  type Operation,
+  RESULTS,
+  readOperation,
+  readPutItem,
+} from '../protocol/forwarded-items.ts';
 import { writeDot } from '../protocol/message-codec.ts';
 import type { CoordinatedMany, ItemsRequest } from '../protocol/messages.ts';
 import {
@@ -29,6 +36,8 @@ import {
 export interface LocalRequests {
   get(key: KeySpan, answers: ExpectedAnswers): boolean;
   put(key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean;
+  delete(key: KeySpan, answers: ExpectedAnswers): boolean;
+  load(key: KeySpan): Promise<void> | undefined;
 }
 
 /** Reads of values that would make the reply longer than this are not executed. */
@@ -57,19 +66,32 @@ function executeAll(
   { keyspace, items }: ItemsRequest,
 ): MaybePromise<CoordinatedMany> {
   const results = new ForwardedResults();
-  const reader = new ItemReader(keyspace, items);
   let blocked: Set<Slot> | undefined;
-  while (reader.next()) {
-    const { key, value } = reader;
-    const operation = readOperation(value);
-    if (operation !== undefined && !blocked?.has(key.slot)) {
-      const isTaken = execute(local, operation, reader, results);
-      if (isTaken) continue;
+  const executeFrom = (reader: ItemReader, mayLoad: boolean): MaybePromise<CoordinatedMany> => {
+    while (reader.next()) {
+      const { key, value } = reader;
+      const operation = readOperation(value);
+      if (operation !== undefined && !blocked?.has(key.slot)) {
+        if (execute(local, operation, reader, results)) continue;
+        if (mayLoad && local.load(key) !== undefined) {
+          // Copied, because the frame is used again during the wait.
+          const rest = Buffer.from(reader.fromPresent());
+          const loading = loadAll(local, new ItemReader(keyspace, rest));
+          return loading.then(() => executeFrom(new ItemReader(keyspace, rest), false));
+        }
+      }
+      results.addNotExecuted();
+      if (operation !== 'get') (blocked ??= new Set()).add(key.slot);
     }
-    results.addNotExecuted();
-    if (operation !== 'get') (blocked ??= new Set()).add(key.slot);
-  }
-  return results.whenFinal();
+    return results.whenFinal();
+  };
+  return executeFrom(new ItemReader(keyspace, items), true);
+}
+
+function loadAll(local: LocalRequests, reader: ItemReader): Promise<unknown> {
+  const loads = [];
+  while (reader.next()) loads.push(local.load(reader.key));
+  return Promise.all(loads);
 }
 
 /** Throws BAD_BYTES. */
@@ -82,13 +104,14 @@ function countWrittenBytes({ keyspace, items }: ItemsRequest): number {
 
 function execute(
   local: LocalRequests,
-  operation: 'get' | 'put',
+  operation: Operation,
   { key, value }: ItemReader,
   results: ForwardedResults,
 ): boolean {
   const before = results.count;
   try {
     if (operation === 'get') return local.get(key, results);
+    if (operation === 'delete') return local.delete(key, results);
     return local.put(key, readPutItem(value, putValue), results);
   } catch (error) {
     if (results.count !== before) throw error;

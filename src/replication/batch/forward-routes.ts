@@ -110,6 +110,16 @@ export class ForwardRoutes {
     return readers;
   }
 
+  /** The other node that leads the slot; undefined if it takes no batch, or the slot moves. */
+  leaderOf(rules: Rules, slot: Slot): MemberIndex | undefined {
+    const { view } = this.#context;
+    const keyspace = view.keyspace(rules.keyspace.number, slot);
+    const leader = view.leader(keyspace, slot);
+    if (leader === undefined || view.otherSide(keyspace, slot) !== undefined) return undefined;
+    const { isRemote, writeRank } = this.#standingOf(leader);
+    return writeRank === UNUSABLE || (isRemote && rules.dependsOnHome) ? undefined : leader;
+  }
+
   /** Whether the member is still a primary of the slot that takes batches. */
   isUsable({ keyspace }: Rules, slot: Slot, member: MemberIndex): boolean {
     const { view } = this.#context;

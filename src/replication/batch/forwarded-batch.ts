@@ -7,14 +7,16 @@
 // batches to other primaries, and the first answer to each read counts.
 
 import { KvorumError } from '../../base/errors.ts';
+import { type HybridTime, tick } from '../../causality/hybrid-clock.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { GRACE_MS } from '../forwarder.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../protocol/batch-items.ts';
 import type { Answer, MemberIndex, Question } from '../protocol/cluster-view.ts';
-import { decodeOutcomes, readPutItem } from '../protocol/forwarded-items.ts';
+import { decodeOutcomes, readOperation, readPutItem } from '../protocol/forwarded-items.ts';
 import type { Request } from '../protocol/messages.ts';
 import { noProgress } from '../protocol/quorum-requirement.ts';
 import {
+  type Change,
   type ExpectedAnswers,
   type Failure,
   type GetOutcome,
@@ -71,6 +73,8 @@ export class ForwardedBatch implements Question, PendingRead {
   readonly #dependencies: BatchDependencies;
   readonly #epoch: number;
   #sentMs = 0;
+  /** The hybrid time at which a batch of writes was sent. */
+  #sentTime: HybridTime = 0;
   #wasHedged = false;
 
   constructor(dependencies: BatchDependencies, options: ForwardedBatchOptions) {
@@ -107,7 +111,7 @@ export class ForwardedBatch implements Question, PendingRead {
       this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
       hedger.times.asked(member, nowMs);
       hedger.watch(member, this);
-    }
+    } else this.#sentTime = tick(context.replica.time, context.clock.wallMs());
     context.peers.ask([member], this);
   }
 
@@ -223,10 +227,15 @@ export class ForwardedBatch implements Question, PendingRead {
   /** Repeats the open requests alone, those of each lane one after the other. */
   async #repeatInOrder(mayBeExecuted: boolean): Promise<void> {
     const lanes = new Map<number | undefined, Promise<void>>();
+    const deletes: Promise<void>[] = [];
     const reader = this.#read();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
       if (request.state === 'ended') continue;
+      if (readOperation(reader.value) === 'delete') {
+        deletes.push(this.#prepareRepeat(request, reader, mayBeExecuted)());
+        continue;
+      }
       if (request.isWrite && mayBeExecuted) {
         this.#end(request, { kind: 'indeterminate', ...this.#noProgress() });
         continue;
@@ -234,24 +243,30 @@ export class ForwardedBatch implements Question, PendingRead {
       const repeat = this.#prepareRepeat(request, reader);
       lanes.set(request.lane, lanes.get(request.lane)?.then(repeat) ?? repeat());
     }
-    await Promise.all(lanes.values());
+    await Promise.all([...lanes.values(), ...deletes]);
     this.#finish();
   }
 
   /** Copies the current item, and returns a function that repeats it alone and never rejects. */
-  #prepareRepeat(request: ForwardedRequest, item: ItemReader): () => Promise<void> {
+  #prepareRepeat(
+    request: ForwardedRequest,
+    item: ItemReader,
+    mayBeExecuted = false,
+  ): () => Promise<void> {
     const { context, coordinator, counters } = this.#dependencies;
     const keyed = { keyspace: item.key.keyspace, key: Buffer.from(item.key.view()) };
-    const put = request.isWrite ? readPutItem(item.value, new PlainValue()) : undefined;
-    const change = put && { value: Buffer.from(put.view()), expiresAt: put.expiresAt };
+    const change = request.isWrite ? changeIn(item) : undefined;
     const endMs = request.startMs + context.requestMs;
     request.state = 'alone';
     counters.unbatched.forwarding += 1;
     const run = async (): Promise<Outcome> => {
       if (change === undefined) return coordinator.get(keyed, endMs);
-      if (context.clock.monotonicMs() >= endMs)
-        return { kind: 'not-applied', ...this.#noProgress() };
-      return coordinator.write({ ...keyed, change: { kind: 'put', ...change } }, endMs);
+      if (context.clock.monotonicMs() >= endMs) {
+        return { kind: mayBeExecuted ? 'indeterminate' : 'not-applied', ...this.#noProgress() };
+      }
+      if (!mayBeExecuted) return coordinator.write({ ...keyed, change }, endMs);
+      const repeated = { ...keyed, change, before: this.#sentTime };
+      return coordinator.retryDelete(repeated, this.options.member);
     };
     return async () => {
       this.#end(request, await run().catch((error): Failure => ({ kind: 'failed', error })));
@@ -270,6 +285,13 @@ export class ForwardedBatch implements Question, PendingRead {
     this.items.release();
     if (!this.options.isReadOnly) this.options.onOver(this);
   }
+}
+
+/** The change of a put or a delete, in memory of its own. */
+function changeIn({ value }: ItemReader): Change {
+  if (readOperation(value) === 'delete') return { kind: 'delete' };
+  const put = readPutItem(value, new PlainValue());
+  return { kind: 'put', value: Buffer.from(put.view()), expiresAt: put.expiresAt };
 }
 
 /** Whether the member may have executed the requests of a batch that got no outcomes. */

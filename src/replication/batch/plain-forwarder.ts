@@ -17,7 +17,7 @@ import type { Actor } from '../../causality/dot.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { MemberIndex } from '../protocol/cluster-view.ts';
-import { addGetItem, addPutItem } from '../protocol/forwarded-items.ts';
+import { addDeleteItem, addGetItem, addPutItem } from '../protocol/forwarded-items.ts';
 import type { ExpectedAnswers, PlainValue, WriteReceipt } from '../protocol/request.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { DirectBatch, DirectRead, type Forward } from './direct-reads.ts';
@@ -44,6 +44,7 @@ interface KeyspaceState {
   readonly direct: (DirectBatch | undefined)[];
   readonly reads: (ForwardedBatch | undefined)[];
   readonly writes: (ForwardedBatch | undefined)[];
+  readonly deletes: (ForwardedBatch | undefined)[];
 }
 
 export class PlainForwarder {
@@ -103,6 +104,28 @@ export class PlainForwarder {
     return true;
   }
 
+  /**
+   * As PlainRequests.delete(), for a key whose slot another node leads. Deletes have batches of
+   * their own, because they take a round trip longer than puts.
+   */
+  delete(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+    const leader = this.#routes.leaderOf(rules, key.slot);
+    if (leader === undefined) return false;
+    const batch = this.#fillingAmong(this.#stateOf(rules).deletes, rules, leader, false);
+    addDeleteItem(batch.items, key);
+    this.#dependencies.meters.puts.begin(0);
+    batch.requests.push({
+      answers,
+      answer: answers.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
+      isWrite: true,
+      bytes: 0,
+      lane: undefined,
+      startMs: batch.startMs,
+      state: 'batched',
+    });
+    return true;
+  }
+
   /** Asks R primaries at once. Returns false if this data center has too few. */
   #readDirectly(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
     if (this.#dependencies.openPuts.mayBeOpen(key)) return false;
@@ -154,6 +177,7 @@ export class PlainForwarder {
       direct: [],
       reads: [],
       writes: [],
+      deletes: [],
     });
   }
 
@@ -185,10 +209,18 @@ export class PlainForwarder {
 
   #fillingFor(rules: Rules, member: MemberIndex, isWrite: boolean): ForwardedBatch {
     const state = this.#stateOf(rules);
-    const batches = isWrite ? state.writes : state.reads;
+    return this.#fillingAmong(isWrite ? state.writes : state.reads, rules, member, !isWrite);
+  }
+
+  #fillingAmong(
+    batches: (ForwardedBatch | undefined)[],
+    rules: Rules,
+    member: MemberIndex,
+    isReadOnly: boolean,
+  ): ForwardedBatch {
     const latest = batches[member];
     if (latest?.hasRoom) return latest;
-    const batch = this.#createBatch(rules, member, !isWrite);
+    const batch = this.#createBatch(rules, member, isReadOnly);
     batches[member] = batch;
     this.#sendLater(batch);
     return batch;

@@ -30,7 +30,13 @@ import {
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { KeyAt, OtherCopy, StoreManyRequest } from '../protocol/messages.ts';
 import type { QuorumRequirement } from '../protocol/quorum-requirement.ts';
-import type { ExpectedAnswers, WriteOutcome, WriteReceipt } from '../protocol/request.ts';
+import type {
+  Change,
+  ExpectedAnswers,
+  Failure,
+  WriteOutcome,
+  WriteReceipt,
+} from '../protocol/request.ts';
 import type { PlainCopies } from '../replica/plain-copies.ts';
 import {
   askAcrossDataCenters,
@@ -70,6 +76,12 @@ export type WrittenCopy = Pick<
   'written' | 'context' | 'durable' | 'hasEarlierIncarnations'
 >;
 
+/** Receives the answers to the writes of a batch. */
+export interface WriteAnswers
+  extends Pick<ExpectedAnswers, 'isForwarded' | 'expectWritten' | 'confirm'> {
+  correct(answer: number, outcome: WriteOutcome | Failure): void;
+}
+
 /** Each is called once. */
 export interface PutListener {
   /** The log of this node has written the puts, or failed. */
@@ -101,7 +113,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   readonly #quorum: WriteQuorum;
   readonly #growingReceipt: GrowingReceipt;
   /** The answers to the clients, and their numbers there, by index of the item. */
-  readonly #answers: ExpectedAnswers[] = [];
+  readonly #answers: WriteAnswers[] = [];
   readonly #numbers: number[] = [];
   readonly #listener: PutListener;
   /** Puts that are not counted yet, and the bytes of their values. */
@@ -177,7 +189,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   }
 
   /** Adds the last item, which the engine has taken with this sequence. */
-  add(sequence: number, copy: WrittenCopy, answers: ExpectedAnswers): void {
+  add(sequence: number, copy: WrittenCopy, answers: WriteAnswers): void {
     const { written, context } = copy;
     const { actor, counter, valueLength } = written;
     if (this.#numbers.length === 0) {
@@ -356,7 +368,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     let forwarded = 0;
     for (let index = 0; index < count; index++) {
       if (strays?.has(index)) continue;
-      const answers = this.#answers[index] as ExpectedAnswers;
+      const answers = this.#answers[index] as WriteAnswers;
       if (answers.isForwarded) forwarded += 1;
       answers.confirm(this.#numbers[index] as number);
     }
@@ -426,8 +438,10 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     const object = Buffer.from(value.view());
     const decoded = decodeObject(object);
     const { context } = decoded;
-    const { dot, value: put, expiresAt } = siblingIn(decoded);
-    const change = { kind: 'put', value: put, expiresAt } as const;
+    const { dot, value: put, expiresAt, isTombstone } = siblingIn(decoded);
+    const change: Change = isTombstone
+      ? { kind: 'delete' }
+      : { kind: 'put', value: put, expiresAt };
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), change };
     const durable = this.#durable ?? this.#whenDurable();
     const minted = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
@@ -457,7 +471,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   }
 
   async #correctWith(index: number, outcome: Promise<WriteOutcome>): Promise<void> {
-    const answers = this.#answers[index] as ExpectedAnswers;
+    const answers = this.#answers[index] as WriteAnswers;
     const number = this.#numbers[index] as number;
     this.#parts.counters.unbatched.replies += 1;
     try {

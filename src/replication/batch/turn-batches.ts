@@ -21,6 +21,7 @@ import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../context.ts';
 import type { Coordinator } from '../coordinator.ts';
 import type { ExpectedAnswers, PlainRequests, PlainValue } from '../protocol/request.ts';
+import { DISK_SLOW_MS } from '../read/hedger.ts';
 import { PlainCopies } from '../replica/plain-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
@@ -28,6 +29,7 @@ import { createFastPathCounters, type UnbatchedReason } from './fast-path-counte
 import type { LocalRequests } from './forward-responder.ts';
 import { LinearizableRequests } from './linearizable-requests.ts';
 import { OpenPuts } from './open-puts.ts';
+import { PlainDeletes } from './plain-deletes.ts';
 import { PlainForwarder } from './plain-forwarder.ts';
 import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';
@@ -41,6 +43,7 @@ export class TurnBatches implements PlainRequests {
   readonly #sets: ReplicaSets;
   readonly #reads: PlainReads;
   readonly #writes: PlainWrites;
+  readonly #deletes: PlainDeletes;
   readonly #forwarder: PlainForwarder;
   readonly #linearizable: LinearizableRequests;
   readonly #key = new KeySpan();
@@ -58,6 +61,8 @@ export class TurnBatches implements PlainRequests {
       const key = this.#locate(keyspace, span);
       return this.#linearizable.putLed(rules, key, value, answers) && this.#noteTraffic(key);
     },
+    delete: () => false,
+    load: () => undefined,
   };
   /** Takes the requests that another node has forwarded, and admitted as a batch. */
   readonly forwarded: LocalRequests = {
@@ -71,6 +76,12 @@ export class TurnBatches implements PlainRequests {
       if (set === undefined || set.rules.w === undefined) return false;
       return this.#writes.put(set, key, value, answers) && this.#noteTraffic(key);
     },
+    delete: (key, answers) => {
+      const set = this.#setForForwarded(key);
+      if (set === undefined || !hasDeletes(set.rules)) return false;
+      return this.#deletes.delete(set, key, answers) && this.#noteTraffic(key);
+    },
+    load: (key) => this.#load(key),
   };
 
   constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
@@ -98,6 +109,7 @@ export class TurnBatches implements PlainRequests {
     this.#sets = sets;
     this.#reads = new PlainReads(dependencies);
     this.#writes = new PlainWrites(dependencies);
+    this.#deletes = new PlainDeletes(dependencies);
     this.#forwarder = new PlainForwarder(dependencies);
     this.#linearizable = new LinearizableRequests(dependencies, this.#reads);
   }
@@ -144,6 +156,43 @@ export class TurnBatches implements PlainRequests {
     }
     if (this.#writes.put(set, key, value, answers)) return this.#accept('local');
     return this.#decline(set.isWritable ? 'key' : 'replicas');
+  }
+
+  delete(keyspace: KeyspaceNumber, span: ByteSpan, answers: ExpectedAnswers): boolean {
+    const rules = this.#sets.rulesOf(keyspace);
+    const refusal = hasDeletes(rules) ? this.#refusalOf(rules, 'write') : 'keyspace';
+    if (refusal !== undefined) return this.#decline(refusal);
+    const { view } = this.#context;
+    const key = this.#locate(keyspace, span);
+    const set = this.#sets.setOf(rules, key);
+    if (set !== undefined && view.leader(set.keyspace, key.slot) === view.self) {
+      if (this.#deletes.delete(set, key, answers)) return this.#accept('local');
+      return this.#decline(set.isWritable ? 'key' : 'replicas');
+    }
+    // No client is redirected from one primary to another.
+    const mayForward = set !== undefined || answers.mayForward;
+    const isForwarded = mayForward && this.#forwarder.delete(rules, key, answers);
+    return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+  }
+
+  load(keyspace: KeyspaceNumber, span: ByteSpan): Promise<void> | undefined {
+    return this.#load(this.#locate(keyspace, span));
+  }
+
+  /** Does not wait long for a slow disk, because a request of its own can use other replicas. */
+  #load(key: KeySpan): Promise<void> | undefined {
+    const { clock, engine } = this.#context;
+    const { ownDisk } = this.#coordinator;
+    const loading = engine.load({ keyspace: key.keyspace, slot: key.slot, key: key.view() });
+    if (loading === undefined) return undefined;
+    return new Promise((resolve) => {
+      const waiting = { deadlineMs: clock.monotonicMs() + DISK_SLOW_MS, giveUp: resolve };
+      ownDisk.add(waiting);
+      loading.then(() => {
+        ownDisk.delete(waiting);
+        resolve();
+      });
+    });
   }
 
   /** Sends what is waiting and forgets the replica sets. Call it before the topology changes. */
@@ -199,4 +248,8 @@ export class TurnBatches implements PlainRequests {
     key.pointAt(bytes, from, length);
     return key;
   }
+}
+
+function hasDeletes({ hasReads, keyspace, w }: Rules): boolean {
+  return hasReads && w !== undefined && !keyspace.isLinearizable;
 }

@@ -114,6 +114,11 @@ export class ItemReader {
     this.#items = items;
   }
 
+  /** The present item and all that follow it. */
+  fromPresent(): Buffer {
+    return this.#items.subarray(this.key.from - HEAD_BYTES);
+  }
+
   /** Goes to the next item; false after the last one. Throws BAD_BYTES. */
   next(): boolean {
     const items = this.#items;

@@ -196,6 +196,17 @@ export interface PlainRequests {
     value: PlainValue,
     answers: ExpectedAnswers,
   ): boolean;
+  /**
+   * Deletes a key, likewise. The answer is always corrected: to `ok`, without the previous value,
+   * or to `condition-failed` if the key had no value. The delete has no order with other requests
+   * for the key that are open at the same time.
+   */
+  delete(keyspace: KeyspaceNumber, key: ByteSpan, answers: ExpectedAnswers): boolean;
+  /**
+   * For a request that was declined: brings the local copy from the disk into memory, so that a
+   * second attempt may be taken. Undefined if the disk was not the reason. Never rejects.
+   */
+  load(keyspace: KeyspaceNumber, key: ByteSpan): Promise<void> | undefined;
 }
 
 export class PlainValue extends ByteSpan {
@@ -243,7 +254,12 @@ export interface FoundCopy {
 }
 
 /** Takes nothing: every request is sent as a GetRequest or WriteRequest. */
-export const NO_PLAIN_REQUESTS: PlainRequests = { get: () => false, put: () => false };
+export const NO_PLAIN_REQUESTS: PlainRequests = {
+  get: () => false,
+  put: () => false,
+  delete: () => false,
+  load: () => undefined,
+};
 
 /** The request was rejected with this error; see Store.get() and Store.write(). */
 export interface Failure {

@@ -1,6 +1,6 @@
 // Reads and writes the copies of this node for fast-path requests (batch/turn-batches.ts), as bytes
 // and without an object for a key. It handles the usual copies, which have one sibling, and absent
-// keys. A put over any other copy that is in memory is decoded and applied by Replica, and still
+// keys. A write over any other copy that is in memory is decoded and applied by Replica, and still
 // joins its batch.
 
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
@@ -21,10 +21,16 @@ import type { ReplicaContext } from '../context.ts';
 import type { BatchItems } from '../protocol/batch-items.ts';
 import { DigestSum } from '../protocol/hash-tree.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import type { FoundCopy, PlainValue } from '../protocol/request.ts';
-import type { Replica } from './replica.ts';
+import type { Change, FoundCopy, PlainValue } from '../protocol/request.ts';
+import type { Replica, VersionOptions } from './replica.ts';
 
 const NOTHING = Buffer.alloc(0);
+
+/** Results of compare() besides a sequence. */
+export const DIFFERS = -1;
+export const ON_DISK = -2;
+/** A result of delete(): the key has no value, and nothing was written. */
+export const NOTHING_TO_DELETE = -1;
 
 export class PlainCopies implements FoundCopy {
   /** The copy that peek() has found. It is valid until the engine is used again. */
@@ -37,6 +43,8 @@ export class PlainCopies implements FoundCopy {
   hasEarlierIncarnations = false;
   /** After put(), what the write must await besides its sequence: the engine may delay writes. */
   durable: Promise<void> | undefined;
+  /** After delete(), whether the key had a live value. */
+  hadValue = false;
   /** Sequence of that copy; 0 if there is none. */
   sequence = 0;
   readonly #context: ReplicaContext;
@@ -46,8 +54,11 @@ export class PlainCopies implements FoundCopy {
   readonly #incoming = new PlainObject();
   readonly #watermark = new PlainObject();
   readonly #change = new ChangeView();
+  /** Whether the last peek() needed the disk. */
+  #isOnDisk = false;
   /** The last put, with its dot. */
   readonly written: PlainPut = {
+    isDelete: false,
     actor: 0 as Actor,
     counter: 0,
     time: 0,
@@ -67,6 +78,7 @@ export class PlainCopies implements FoundCopy {
     const found = this.#found;
     this.sequence = 0;
     const peeked = this.#context.engine.peek(key, found);
+    this.#isOnDisk = peeked === 'on-disk';
     if (peeked === 'absent') return peeked;
     if (peeked === 'on-disk') return 'other';
     this.sequence = found.sequence;
@@ -110,15 +122,14 @@ export class PlainCopies implements FoundCopy {
   ): number {
     const { actor } = this.#context;
     if (actor.isStale || !this.#replica.isFree(key)) return 0;
-    const put = this.written;
+    const put = this.#beginWrite(false);
     put.expiresAt = value.expiresAt;
     put.value = value.bytes;
     put.valueFrom = value.from;
     put.valueLength = value.length;
-    this.durable = undefined;
-    this.hasEarlierIncarnations = false;
     const sequence = this.#putEncoded(keyspace, key, items, time);
-    return sequence > 0 || time !== undefined ? sequence : this.#putDecoded(keyspace, key, items);
+    if (sequence > 0 || time !== undefined) return sequence;
+    return this.#writeDecoded(keyspace, key, items, {});
   }
 
   #putEncoded(
@@ -130,7 +141,9 @@ export class PlainCopies implements FoundCopy {
     const { actor } = this.#context;
     const before = this.#plainCopyOf(key);
     if (before === null) return 0;
+    if (before?.isCounted && keyspace.conflictRule !== 'latest') return 0;
     if (time !== undefined && before !== undefined) {
+      if (before.isCounted) return 0;
       // A watermark has no time with which the leader could compare its own.
       if (before === this.#watermark || before.time >= time) return 0;
     }
@@ -152,10 +165,42 @@ export class PlainCopies implements FoundCopy {
   }
 
   /**
+   * Deletes the key as its leader, whose copy a quorum has confirmed. The tombstone becomes the
+   * next of `items`. Returns what put() returns, or NOTHING_TO_DELETE.
+   */
+  delete(keyspace: Keyspace, key: KeySpan, items: BatchItems, options: VersionOptions): number {
+    if (this.#context.actor.isStale || !this.#replica.isFree(key)) return 0;
+    const put = this.#beginWrite(true);
+    put.expiresAt = 0;
+    put.valueLength = 0;
+    const peeked = this.peek(key);
+    this.hadValue = peeked === 'found' && this.show();
+    if (!this.hadValue) {
+      if (peeked !== 'other' && options.coverage === 'all') return NOTHING_TO_DELETE;
+    } else if (options.mayDerive && keyspace.conflictRule !== 'merge') {
+      const sequence = this.#putEncoded(keyspace, key, items, undefined);
+      if (sequence > 0) return sequence;
+    }
+    return this.#writeDecoded(keyspace, key, items, options);
+  }
+
+  #beginWrite(isDelete: boolean): PlainPut {
+    this.durable = undefined;
+    this.hasEarlierIncarnations = false;
+    this.written.isDelete = isDelete;
+    return this.written;
+  }
+
+  /**
    * The general form of #putEncoded(): for counters, siblings, contexts with several incarnations
    * of a node, and an engine that must seal a memtable or delay the write.
    */
-  #putDecoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
+  #writeDecoded(
+    keyspace: Keyspace,
+    key: KeySpan,
+    items: BatchItems,
+    options: VersionOptions,
+  ): number {
     const { engine } = this.#context;
     const found = this.#found;
     const peeked = engine.peek(key, found);
@@ -167,9 +212,13 @@ export class PlainCopies implements FoundCopy {
     const put = this.written;
     const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
     const value = put.value.subarray(put.valueFrom, put.valueFrom + put.valueLength);
-    const change = { kind: 'put', value, expiresAt: put.expiresAt } as const;
-    const minted = this.#replica.tryPut(keyspace, at, change, stored);
+    const change: Change = put.isDelete
+      ? { kind: 'delete' }
+      : { kind: 'put', value, expiresAt: put.expiresAt };
+    const minted = this.#replica.tryWrite(keyspace, at, { change, stored, options });
     if (minted === undefined) return 0;
+    if (minted.kind === 'condition-failed') return NOTHING_TO_DELETE;
+    this.hadValue = minted.previous !== undefined;
     const { context, dot, durable, object } = minted;
     const start = items.begin(key, object.length);
     items.end(start, start + object.copy(items.buffer, start));
@@ -200,17 +249,17 @@ export class PlainCopies implements FoundCopy {
 
   /**
    * Compares the copy with the version of another node, which is empty if that node has none.
-   * Returns the sequence of the copy if they are equal, 0 if both nodes have none, and -1 if the
-   * versions differ or must be compared by others.
+   * Returns the sequence of the copy if they are equal, 0 if both nodes have none, ON_DISK if the
+   * copy must be read first, and DIFFERS if the versions differ or the copy is unusual.
    */
   compare(key: KeySpan, version: ByteSpan): number {
     const peeked = this.peek(key);
-    if (peeked === 'absent') return version.length === 0 ? 0 : -1;
-    if (peeked === 'other') return -1;
+    if (peeked === 'absent') return version.length === 0 ? 0 : DIFFERS;
+    if (peeked === 'other') return this.#isOnDisk ? ON_DISK : DIFFERS;
     const { bytes, from, versionEnd } = this.copy;
-    if (version.length !== versionEnd - from) return -1;
+    if (version.length !== versionEnd - from) return DIFFERS;
     for (let i = 0; i < version.length; i++) {
-      if (bytes[from + i] !== version.bytes[version.from + i]) return -1;
+      if (bytes[from + i] !== version.bytes[version.from + i]) return DIFFERS;
     }
     return this.sequence;
   }

@@ -114,6 +114,11 @@ export interface VersionOptions {
   readonly coverage?: ReadCoverage;
 }
 
+interface ImmediateWrite extends Pick<WriteRequest, 'change'> {
+  readonly stored: Stored | undefined;
+  readonly options: VersionOptions;
+}
+
 export interface TurnTerms extends VersionOptions {
   /** From this monotonic time on, nothing is written any more. */
   readonly deadlineMs: number;
@@ -250,19 +255,17 @@ export class Replica {
   }
 
   /**
-   * Applies a blind put synchronously over `stored`, which the caller has just read while the key
-   * was free. Undefined if nothing was written; write() then waits or reports the reason.
+   * Applies a write synchronously over `stored`, which the caller has just read while the key was
+   * free. Undefined if it could not be decided; write() then waits or reports the reason.
    */
-  tryPut(
+  tryWrite(
     keyspace: Keyspace,
     at: KeyAt,
-    change: Extract<WriteRequest['change'], { kind: 'put' }>,
-    stored: Stored | undefined,
-  ): Minted | undefined {
+    { change, stored, options }: ImmediateWrite,
+  ): Minted | Refusal | undefined {
     try {
       const request = { keyspace: at.keyspace, key: at.key, change };
-      const minted = this.#mint(keyspace, at, request, stored, NO_HINTS, {});
-      return minted?.kind === 'minted' ? minted : undefined;
+      return this.#mint(keyspace, at, request, stored, NO_HINTS, options);
     } catch (error) {
       if (error instanceof KvorumError) return undefined;
       throw error;

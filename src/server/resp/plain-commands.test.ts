@@ -118,6 +118,7 @@ describe('a pipeline over the plain way', () => {
   const ofPlain = fc.oneof(
     fc.tuple(fc.constantFrom('GET', 'get', 'Get', 'KV.GET', 'kv.get'), key),
     fc.tuple(fc.constantFrom('SET', 'set', 'KV.PUT'), key, value),
+    fc.tuple(fc.constantFrom('DEL', 'del', 'UNLINK', 'DEX', 'UNLINX'), key),
     fc.tuple(
       fc.constantFrom('SET', 'KV.PUT'),
       ...[key, value, fc.constantFrom('EX', 'px', 'TTL', 'EXAT')],

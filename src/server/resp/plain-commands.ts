@@ -1,6 +1,6 @@
 // The way of `GET key`, `SET key value`, perhaps with a time to live, and SETEX through a
-// connection, and of the same with KV.GET and KV.PUT. Most requests are of this form, so they cost
-// no object, no view of the received bytes and no promise each:
+// connection, of the same with KV.GET and KV.PUT, and of DEL and UNLINK with one key. Most requests
+// are of this form, so they cost no object, no view of the received bytes and no promise each:
 //
 //   parser ──► store.plain ──► expected reply ──confirmed──► writer
 //
@@ -33,7 +33,7 @@ import { slotOf } from '../../ring/slot.ts';
 import type { Effect } from './command-order.ts';
 import { countRead } from './commands/key-access.ts';
 import { readReply, writeReply } from './commands/kv-commands.ts';
-import { valueReply, writtenReply } from './commands/string-commands.ts';
+import { valueReply, writtenCount, writtenReply } from './commands/string-commands.ts';
 import { mayRunPlain } from './denials.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
 import type { RespLimits } from './limits.ts';
@@ -81,10 +81,13 @@ const OTHER = 16;
 const KV = 32;
 /** The command is SETEX. */
 const SETEX = 64;
+/** The command is DEL or UNLINK. */
+const DELETE = 128;
+const UNLINK = 256;
 
 interface Name {
   readonly name: PlainName;
-  /** KV, SETEX or 0. */
+  /** The bits of the state that identify the command, apart from WRITE. */
   readonly kind: number;
 }
 
@@ -94,6 +97,8 @@ const NAMES: Readonly<Record<PlainName, Name>> = {
   setex: { name: 'setex', kind: SETEX },
   'kv.get': { name: 'kv.get', kind: KV },
   'kv.put': { name: 'kv.put', kind: KV },
+  del: { name: 'del', kind: DELETE },
+  unlink: { name: 'unlink', kind: DELETE + UNLINK },
 };
 
 /** The arguments of the present command. No command keeps them, so all connections share them. */
@@ -130,6 +135,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
   readonly #writeReceipts: (WriteReceipt | undefined)[] = [];
   #open = 0;
   #openReads = 0;
+  #openDeletes = 0;
   /** Large and corrected replies, by number. */
   readonly #others = new Map<number, Reply>();
   /** Of each KV.GET and KV.PUT that is not released, in their order. */
@@ -300,7 +306,14 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     const fromMs = isTimed ? clock.monotonicMs() : 0;
     const at = this.#count;
     const { limits } = store;
-    if (isGet) {
+    // A delete takes effect some time after it has begun, so it overlaps no request for its key.
+    if (this.#openDeletes > 0 && this.#hasRequest(key, OPEN + DELETE, OPEN + DELETE)) return false;
+    const isDelete = (this.#command.kind & DELETE) !== 0;
+    if (isDelete) {
+      if (this.#hasRequest(key, OPEN, OPEN)) return false;
+      if (!store.plain.delete(session.keyspace, key, this)) return false;
+      this.#openDeletes += 1;
+    } else if (isGet) {
       if (!store.plain.get(session.keyspace, key, this)) return false;
     } else {
       // The store may have to read again what it expects, and must not find this value then.
@@ -343,6 +356,9 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     const isKv = (state & KV) !== 0;
     if ((state & WRITE) !== 0) {
       const written = outcome as WriteOutcome;
+      if ((state & DELETE) !== 0) {
+        return writtenCount(written);
+      }
       return isKv ? writeReply(store, session.keyspace, written) : writtenReply(written);
     }
     const read = outcome as GetOutcome;
@@ -398,6 +414,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     this.#states[at] = state & ~OPEN;
     this.#open -= 1;
     if ((state & WRITE) === 0) this.#openReads -= 1;
+    else if ((state & DELETE) !== 0) this.#openDeletes -= 1;
     if ((state & TIMED) !== 0) this.#countTime(answer);
     const leading = this.#leading;
     if (answer === leading.answer) {
@@ -508,6 +525,7 @@ function nameIn(state: number): { readonly name: PlainName } {
   const isWrite = (state & WRITE) !== 0;
   if ((state & KV) !== 0) return isWrite ? NAMES['kv.put'] : NAMES['kv.get'];
   if ((state & SETEX) !== 0) return NAMES.setex;
+  if ((state & DELETE) !== 0) return (state & UNLINK) === 0 ? NAMES.del : NAMES.unlink;
   return isWrite ? NAMES.set : NAMES.get;
 }
 

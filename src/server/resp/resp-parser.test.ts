@@ -374,7 +374,7 @@ describe('findPlain', () => {
     ...[
       'PING\r\n',
       '*1\r\n$4\r\nPING\r\n',
-      '*2\r\n$3\r\nDEL\r\n$1\r\na\r\n',
+      '*3\r\n$3\r\nDEL\r\n$1\r\na\r\n',
       '*2\r\n$3\r\nSET\r\n',
     ],
     ...[
@@ -399,7 +399,8 @@ describe('findPlain', () => {
   test('answers the same as next(), wherever the chunks are cut', () => {
     const sample = Buffer.from(
       '*3\r\n$3\r\nSET\r\n$2\r\nab\r\n$3\r\nxyz\r\n*2\r\n$3\r\nget\r\n$1\r\nc\r\n' +
-        '*4\r\n$5\r\nSETEX\r\n$1\r\na\r\n$2\r\n15\r\n$1\r\nb\r\n',
+        '*4\r\n$5\r\nSETEX\r\n$1\r\na\r\n$2\r\n15\r\n$1\r\nb\r\n' +
+        '*2\r\n$3\r\nDEL\r\n$1\r\na\r\n*2\r\n$6\r\nunlink\r\n$1\r\na\r\n',
     );
     const cuts = fc.array(fc.nat(100), { maxLength: 4 });
     fc.assert(
@@ -436,7 +437,7 @@ describe('findPlain', () => {
           commands.push([(first as string).toLowerCase(), ...others]);
           continue;
         }
-        const words = (found === 'get' ? [key] : [key, value]).map((word) => {
+        const words = (found.startsWith('set') ? [key, value] : [key]).map((word) => {
           return word.view().toString('latin1');
         });
         if (found === 'setex') words.splice(1, 0, String(parser.plainLifeMs / 1000));

@@ -53,11 +53,14 @@ const SET = beginningOf('set', 3);
 const SETEX = beginningOf('setex', 4);
 const KV_GET = beginningOf('kv.get', 2);
 const KV_PUT = beginningOf('kv.put', 3);
+const DEL = beginningOf('del', 2);
+const UNLINK = beginningOf('unlink', 2);
 const SET_WITH_LIFE = beginningOf('set', 5);
 const KV_PUT_WITH_LIFE = beginningOf('kv.put', 5);
-/** Where the numbers of words and of letters are. */
+/** Where the numbers of words and of letters are, and the first letter of the name. */
 const WORDS_AT = 1;
 const LETTERS_AT = 5;
+const NAME_AT = 8;
 /** 31 years. A longer time may be a mistake, which next() leaves to the command. */
 const LIFE_MS_MAX = 10 ** 12;
 /** Milliseconds by name. */
@@ -72,7 +75,7 @@ const LETTER_A = 0x61;
 const LOGIN_ARGUMENTS_MAX = 10;
 const LOGIN_BYTES_MAX = 16 * 1024;
 
-export type PlainName = 'get' | 'set' | 'setex' | 'kv.get' | 'kv.put';
+export type PlainName = 'get' | 'set' | 'setex' | 'kv.get' | 'kv.put' | 'del' | 'unlink';
 
 function beginningOf(name: PlainName, words: number) {
   return { name, head: Buffer.from(`*${words}\r\n$${name.length}\r\n${name}\r\n`) };
@@ -194,7 +197,8 @@ export class RespParser {
     const isSetex = words === SETEX.head[WORDS_AT];
     const isWrite = hasLife || isSetex || words === SET.head[WORDS_AT];
     const isLong = this.#bytes[at + LETTERS_AT] === KV_GET.head[LETTERS_AT];
-    const plain = isLong ? (isWrite ? KV_PUT : KV_GET) : isSetex ? SETEX : isWrite ? SET : GET;
+    const put = isLong ? KV_PUT : isSetex ? SETEX : SET;
+    const plain = isWrite ? put : this.#commandWithoutValue(isLong);
     const head = hasLife ? (isLong ? KV_PUT_WITH_LIFE : SET_WITH_LIFE).head : plain.head;
     if (!this.#startsWith(head)) return 'other';
     let end = at + head.length;
@@ -207,6 +211,14 @@ export class RespParser {
     if (end === INCOMPLETE) return this.#incomplete();
     this.#plainEnd = end;
     return plain.name;
+  }
+
+  /** The only fast-path command of two words that the unparsed bytes can begin with. */
+  #commandWithoutValue(isLong: boolean) {
+    const deletion = isLong ? UNLINK : DEL;
+    const letter = (this.#bytes[this.#from + NAME_AT] ?? 0) | CAPITAL_BIT;
+    if (letter === deletion.head[NAME_AT]) return deletion;
+    return isLong ? KV_GET : GET;
   }
 
   #incomplete(): 'incomplete' {

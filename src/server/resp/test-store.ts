@@ -365,6 +365,26 @@ export class TestPlainRequests implements PlainRequests {
     });
     return true;
   }
+
+  /** As on a node, the delete takes effect only when it is answered. */
+  delete(keyspace: KeyspaceNumber, span: ByteSpan, answers: ExpectedAnswers): boolean {
+    if (!this.takes()) return false;
+    const request = {
+      keyspace,
+      key: Buffer.from(span.view()),
+      change: { kind: 'delete' },
+    } as const;
+    const dot = { actor: 1 as Actor, counter: 1 };
+    const answer = answers.expectWritten(this.#store.receipt(), dot, NO_CONTEXT);
+    this.unanswered.push(async (outcome) => {
+      answers.correct(answer, outcome ?? (await this.#store.write(request)));
+    });
+    return true;
+  }
+
+  load(): undefined {
+    return undefined;
+  }
 }
 
 /** An encoded version vector without entries. */

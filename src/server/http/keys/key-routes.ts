@@ -182,9 +182,9 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
     const after = contextIn(request.headers, at.keyspace);
     store.limits.touch(at.keyspace.number, { bytes: at.key, from: 0, length: at.key.length });
     const isPlain = r === undefined && after === undefined;
-    const together = isPlain ? togetherIn(store, at).get(at.key) : undefined;
     const keyed = { keyspace: at.keyspace.number, key: at.key };
-    const outcome = await (together ?? store.get({ ...keyed, r, after }));
+    const alone = () => store.get({ ...keyed, r, after });
+    const outcome = await (isPlain ? togetherIn(store, at).getOr(at.key, alone) : alone());
     if (outcome.kind === 'no-answer') throw retryable(reply, noAnswer(outcome));
     const tag = contextHeaders(reply, at, outcome.context);
     // Only an answer with siblings depends on Accept, but caches need the header on every answer.
@@ -316,10 +316,9 @@ async function write(
     const refusal = await store.limits.awaitRoom(keyed.keyspace);
     if (refusal !== undefined) throw refusal;
   }
-  const isPlain = change.kind === 'put' && change.expiresAt === 'default';
-  const isFree = w === undefined && context === undefined && condition === undefined;
-  const together = isPlain && isFree ? togetherIn(store, at).put(at.key, change.value) : undefined;
-  const outcome = await (together ?? store.write({ ...keyed, change, w, ...seen }));
+  const isPlain = w === undefined && context === undefined && condition === undefined;
+  const alone = () => store.write({ ...keyed, change, w, ...seen });
+  const outcome = await (isPlain ? togetherIn(store, at).writeOr(at.key, change, alone) : alone());
   if (outcome.kind !== 'ok') throw retryable(reply, failure(outcome, change));
   if (events.isOn) tellWrite(events, { ...keyed, change }, outcome);
   contextHeaders(reply, at, outcome.context);

@@ -63,10 +63,9 @@ export class KeyAccess {
     answer: (outcome: GetOutcome) => Answer,
     options?: ReadOptions,
   ): MaybePromise<Answer> {
-    const { store } = this.#call;
     this.#noteReading(key);
-    const together = options === undefined ? this.#batched.get(key) : undefined;
-    const reading = together ?? store.get({ keyspace: this.#keyspace, key, ...options });
+    const alone = () => this.#call.store.get({ keyspace: this.#keyspace, key, ...options });
+    const reading = hasOptions(options) ? alone() : this.#batched.getOr(key, alone);
     return thenOrNow(reading, (outcome) => {
       this.#note(key, outcome);
       return answer(outcome);
@@ -99,18 +98,13 @@ export class KeyAccess {
     // Only the value before tells whether the key is new.
     const needsPrevious = change.kind !== 'delete' && this.#events.wants('new');
     const asked = needsPrevious ? { ...request, returnPrevious: true } : request;
-    const isPlain = options === undefined && !needsPrevious;
-    const together = isPlain ? this.#putTogether(key, change) : undefined;
-    return thenOrNow(together ?? store.write(asked), (outcome) => {
+    const alone = () => store.write(asked);
+    const isPlain = !hasOptions(options) && !needsPrevious;
+    return thenOrNow(isPlain ? this.#batched.writeOr(key, change, alone) : alone(), (outcome) => {
       if (options?.returnPrevious) this.#noteMiss(key, outcome);
       this.#noteWrite(key, change, outcome);
       return answer(outcome);
     });
-  }
-
-  #putTogether(key: Buffer, change: Change): Promise<WriteOutcome> | undefined {
-    if (change.kind !== 'put' || change.expiresAt !== 'default') return undefined;
-    return this.#batched.put(key, change.value);
   }
 
   /** A client that keeps the value is told of all changes from here on. */
@@ -164,6 +158,10 @@ export class KeyAccess {
 export function countRead(counters: RespCounters, kind: GetOutcome['kind']): void {
   if (kind === 'found') counters.keyspaceHits++;
   else if (kind === 'missing') counters.keyspaceMisses++;
+}
+
+function hasOptions(options: ReadOptions | WriteOptions | undefined): boolean {
+  return options !== undefined && Object.values(options).some((value) => value !== undefined);
 }
 
 function itself<Outcome>(outcome: Outcome): Outcome {

@@ -1,0 +1,53 @@
+// Requests for copies that must be read from the disk travel in batches too.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Node } from '../../src/node/node.ts';
+import { SimWorld } from '../sim-host.ts';
+import type { Word } from './redis-client.ts';
+import { RedisCluster } from './redis-cluster.ts';
+
+const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`);
+const FILLER = 'x'.repeat(200);
+
+test('reads, puts and deletes of keys on the disk wait for it, and then join a batch', async () => {
+  const world = new SimWorld(1);
+  const storage = { memtableBytesMax: 8_192, blockCacheBytes: 4 << 20 };
+  const cluster = await RedisCluster.started(world, 4, { storage, antiEntropyMs: 3_600_000 });
+  const client = cluster.connect('n1');
+  const sendAll = async (command: (key: string) => Word[]) => {
+    const replies = await world.settle(
+      Promise.all(KEYS.map((key) => client.send(...command(key)))),
+    );
+    return [...new Set(replies.map(String))];
+  };
+  const sum = (count: (node: Node) => number) => {
+    return cluster.running().reduce((total, node) => total + count(node), 0);
+  };
+  const count = () => ({
+    batched: sum(({ plain }) => plain.counters.batched.local + plain.counters.batched.forwarded),
+    left: sum(
+      ({ plain }) => plain.counters.unbatched.replies + plain.counters.unbatched.forwarding,
+    ),
+    misses: sum((node) => node.metrics().engine.blockCacheMisses),
+  });
+  for (const name of cluster.names) world.node(name).directory.setPace({ memoryShare: 0 });
+  const commands = [
+    { words: (key: string) => ['GET', key], reply: 'old' },
+    { words: (key: string) => ['SET', key, 'new'], reply: 'OK' },
+    { words: (key: string) => ['DEL', key], reply: '1' },
+  ];
+  for (const { words, reply } of commands) {
+    await sendAll((key) => ['SET', key, 'old']);
+    // These writes push the keys out of the memtables.
+    for (const round of [1, 2, 3]) await sendAll((key) => ['SET', `${round}${key}`, FILLER]);
+    await world.runFor(500);
+    const before = count();
+    assert.deepEqual(await sendAll(words), [reply]);
+    const after = count();
+    assert.ok(after.misses > before.misses, `${reply}: blocks were read`);
+    assert.deepEqual([after.batched - before.batched, after.left - before.left], [KEYS.length, 0]);
+  }
+  client.close();
+  await world.settle(cluster.closeAll());
+});

@@ -1,0 +1,228 @@
+// Deletes without options, on the leader of their slots. They take the same two steps as a delete
+// of its own (coordinated-writes.ts), but each step is shared by the deletes of a tick:
+//
+//   1. Another replica confirms that the local copy is current (read/copy-checks.ts).
+//   2. The tombstone is written over that copy, and replicated in a PutBatch.
+//
+// The second step decides on the copy as it is then, so of two deletes of one value only the first
+// finds it. If a step cannot be taken, nothing was written, and the coordinator runs the delete.
+
+import { ByteReader, type ByteSpan } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Dot } from '../../causality/dot.ts';
+import { readVector } from '../../causality/version-vector.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
+import type { KeyAt } from '../protocol/messages.ts';
+import {
+  intersects,
+  noProgress,
+  type QuorumRequirement,
+  usualRequirement,
+} from '../protocol/quorum-requirement.ts';
+import type {
+  ExpectedAnswers,
+  Failure,
+  WriteOutcome,
+  WriteReceipt,
+  WriteRequest,
+} from '../protocol/request.ts';
+import { coverageOf } from '../read/read-coverage.ts';
+import type { ReadCoverage } from '../replica/change.ts';
+import { NOTHING_TO_DELETE } from '../replica/plain-copies.ts';
+import type { BatchDependencies } from './batch-dependencies.ts';
+import type { BatchQueue } from './batch-scheduler.ts';
+import { OpenPuts } from './open-puts.ts';
+import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
+import { type BatchMeter, PutBatch, type PutBatchParts, type WriteAnswers } from './put-batch.ts';
+import type { ReplicaSet } from './replica-sets.ts';
+
+/** What the deletes of one replica set share. */
+interface DeletePlan {
+  /** Holds the filling batch of tombstones. */
+  readonly queue: BatchQueue;
+  /** The requirement and the coverage of the read before a delete. */
+  readonly need: QuorumRequirement;
+  readonly coverage: ReadCoverage;
+}
+
+const NOT_FOUND: WriteOutcome = { kind: 'condition-failed', previous: undefined };
+const CURRENT = Promise.resolve(true);
+/** A delete is metered from its first step on, so its batch of tombstones counts nothing. */
+const NO_METER: BatchMeter<WriteOutcome['kind']> = { begin() {}, end() {} };
+
+export class PlainDeletes {
+  readonly #dependencies: BatchDependencies;
+  readonly #batchParts: PutBatchParts;
+  readonly #plans = new WeakMap<ReplicaSet, DeletePlan>();
+  readonly #key = new KeySpan();
+
+  constructor(dependencies: BatchDependencies) {
+    const { context, coordinator, counters } = dependencies;
+    this.#dependencies = dependencies;
+    // A put that is repeated must never take a later tombstone for its replacement.
+    const openPuts = new OpenPuts();
+    this.#batchParts = { context, coordinator, counters, openPuts, meter: NO_METER };
+  }
+
+  /** As PlainRequests.delete(). The keyspace of the set must have plain reads and writes. */
+  delete(set: ReplicaSet, key: KeySpan, answers: ExpectedAnswers): boolean {
+    if (!this.#leads(set, key)) return false;
+    const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+    const checking = this.#check(set, key, at);
+    if (checking === undefined) return false;
+    const request = new OpenDelete(this.#dependencies, at, answers);
+    checking
+      .then((isCurrent) =>
+        isCurrent && this.#write(request) ? undefined : this.#runAlone(request),
+      )
+      .catch((error) => request.end({ kind: 'failed', error }));
+    return true;
+  }
+
+  /** While a slot moves, its leader must first agree with the other side (succession.ts). */
+  #leads({ isWritable, keyspace }: ReplicaSet, key: KeySpan): boolean {
+    const { rebuild, view } = this.#dependencies.context;
+    if (!isWritable || rebuild.isRebuilding(key)) return false;
+    if (view.otherSide(keyspace, key.slot) !== undefined) return false;
+    return view.leader(keyspace, key.slot) === view.self;
+  }
+
+  /** Resolves with whether the local copy is current. Undefined if no batch can tell. */
+  #check(set: ReplicaSet, key: KeySpan, at: KeyAt): Promise<boolean> | undefined {
+    const { context, coordinator, copies } = this.#dependencies;
+    const { need } = this.#planOf(set);
+    const isAlone = need.length === 1 && need[0]?.needed === 1;
+    if (!isAlone) return coordinator.checks.isCurrent(set.keyspace, at, need);
+    const isKnown = copies.peek(key) !== 'other';
+    return isKnown && copies.sequence <= context.engine.durableSequence() ? CURRENT : undefined;
+  }
+
+  #planOf(set: ReplicaSet): DeletePlan {
+    const known = this.#plans.get(set);
+    if (known !== undefined) return known;
+    const { view } = this.#dependencies.context;
+    const { keyspace, slot } = set;
+    const r = usualRequirement(keyspace, 'R', view.dataCenterOf(view.self));
+    const need = r !== undefined && intersects(r, set.need, keyspace) ? r : set.need;
+    const at = { keyspace: keyspace.number, slot };
+    const queue = { gets: undefined, puts: undefined, window: set.window };
+    const plan = { queue, need, coverage: coverageOf(view, { keyspace, at }, need) };
+    this.#plans.set(set, plan);
+    return plan;
+  }
+
+  /** The second step. Returns false if nothing was done. */
+  #write(request: OpenDelete): boolean {
+    const { context, coordinator, copies, scheduler, sets } = this.#dependencies;
+    const { at } = request;
+    const key = this.#key;
+    key.keyspace = at.keyspace;
+    key.slot = at.slot;
+    key.pointAt(at.key);
+    if (context.view.epoch !== request.epoch || request.isLate()) return false;
+    const set = sets.setOf(sets.rulesOf(at.keyspace), key);
+    if (set === undefined || !this.#leads(set, key)) return false;
+    if (this.#batchParts.openPuts.isResumed(key)) return false;
+    const { coverage, queue } = this.#planOf(set);
+    const batch = this.#batchOf(set, queue);
+    const options = { coverage, mayDerive: coordinator.mayDerive() };
+    const sequence = copies.delete(set.keyspace, key, batch.items, options);
+    if (sequence === 0) return false;
+    if (sequence === NOTHING_TO_DELETE) request.end(NOT_FOUND);
+    else {
+      request.hadValue = copies.hadValue;
+      batch.add(sequence, copies, request);
+      if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(queue);
+    }
+    return true;
+  }
+
+  #batchOf(set: ReplicaSet, queue: BatchQueue): PutBatch {
+    if (queue.puts !== undefined) return queue.puts as PutBatch;
+    const { scheduler } = this.#dependencies;
+    const listener = scheduler.listenerOf(queue, () => batch.count);
+    const batch = new PutBatch(this.#batchParts, set, BatchItems.take(), listener);
+    queue.puts = batch;
+    scheduler.sendLater(queue);
+    return batch;
+  }
+
+  async #runAlone(request: OpenDelete): Promise<void> {
+    const { context, coordinator, counters, sets } = this.#dependencies;
+    const { keyspace, key } = request.at;
+    const write = { keyspace, key, change: { kind: 'delete' } } as const;
+    const lateMs = context.clock.monotonicMs() - request.startMs;
+    counters.unbatched.replies += 1;
+    let outcome: WriteOutcome | undefined;
+    if (request.isLate()) outcome = undefined;
+    else if (request.isForwarded) outcome = await this.#runForwarded(write, lateMs);
+    else outcome = await coordinator.write(write);
+    request.end(outcome ?? { kind: 'not-applied', ...noProgress(sets.rulesOf(keyspace).w ?? []) });
+  }
+
+  /** Undefined if nothing was written. The sender then repeats the delete, and gets the reason. */
+  async #runForwarded(write: WriteRequest, lateMs: number): Promise<WriteOutcome | undefined> {
+    try {
+      return await this.#dependencies.coordinator.writeForwarded(write, lateMs);
+    } catch (error) {
+      if (error instanceof KvorumError) return undefined;
+      throw error;
+    }
+  }
+}
+
+/**
+ * A delete from its admission to its outcome. It receives the answer of its batch of tombstones.
+ */
+class OpenDelete implements WriteAnswers {
+  readonly at: KeyAt;
+  readonly epoch: number;
+  readonly startMs: number;
+  readonly isForwarded: boolean;
+  /** False if the tombstone is written only because the value may arrive later. */
+  hadValue = false;
+  readonly #dependencies: BatchDependencies;
+  readonly #answers: ExpectedAnswers;
+  readonly #number: number;
+  #expected: WriteOutcome = NOT_FOUND;
+
+  constructor(dependencies: BatchDependencies, at: KeyAt, answers: ExpectedAnswers) {
+    const { context, meters } = dependencies;
+    this.at = at;
+    this.epoch = context.view.epoch;
+    this.startMs = context.clock.monotonicMs();
+    this.isForwarded = answers.isForwarded;
+    this.#dependencies = dependencies;
+    this.#answers = answers;
+    this.#number = answers.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
+    meters.puts.begin(0);
+  }
+
+  /** Whether its client may have been told that the outcome is unknown. */
+  isLate(): boolean {
+    const { clock, requestMs } = this.#dependencies.context;
+    return clock.monotonicMs() - this.startMs >= requestMs;
+  }
+
+  expectWritten(receipt: WriteReceipt, { actor, counter }: Dot, encoded: ByteSpan): number {
+    if (!this.hadValue) return 0;
+    const context = readVector(new ByteReader(encoded.view()));
+    this.#expected = { kind: 'ok', dot: { actor, counter }, context, previous: undefined, receipt };
+    return 0;
+  }
+
+  confirm(): void {
+    this.end(this.#expected);
+  }
+
+  correct(_: number, outcome: WriteOutcome | Failure): void {
+    this.end(outcome.kind === 'ok' && !this.hadValue ? NOT_FOUND : outcome);
+  }
+
+  end(outcome: WriteOutcome | Failure): void {
+    const kind = outcome.kind === 'failed' ? 'error' : outcome.kind;
+    this.#dependencies.meters.puts.end(this.isForwarded ? 'forwarded' : kind, 1, 0, this.startMs);
+    this.#answers.correct(this.#number, outcome);
+  }
+}
