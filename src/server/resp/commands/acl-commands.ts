@@ -48,7 +48,7 @@ export function aclCommands(index: CommandIndex): CommandEntry[] {
       categories: '@slow',
       summary: 'Commands about users and their rights.',
       since: '6.0.0',
-      complexity: 'Depends on subcommand.',
+      complexity: 'See each subcommand',
       subcommands: [...userRows(), ...rightsRows(index), logRow(), ...fileRows()],
     },
   ]);

@@ -18,7 +18,7 @@ import { KeyAccess, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
 import { isReversed, rangeOf, stringOf } from './range-commands.ts';
 
-const FIELD_NOTES = 'This command allows both access and modification of the key';
+const FIELD_NOTES = 'The operations decide whether the key is read, written or both';
 const RANGE = '[start end [BYTE | BIT]]';
 const GET = 'GET encoding offset';
 const WRITES = 'SET encoding offset value | INCRBY encoding offset increment';
@@ -111,7 +111,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     syntax: `key [${GET} | OVERFLOW <WRAP | SAT | FAIL> | ${WRITES} ...]`,
     summary: 'Reads and writes integers of any width inside a value.',
     since: '3.2.0',
-    complexity: 'O(1) for each subcommand specified',
+    complexity: 'O(N) for N operations',
     run(call) {
       const words = call.args.slice(2);
       if (onlyReads(words)) return readFields(call);
@@ -127,7 +127,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     syntax: `key [${GET} ...]`,
     summary: 'Reads integers of any width inside a value.',
     since: '6.0.0',
-    complexity: 'O(1) for each subcommand specified',
+    complexity: 'O(N) for N operations',
     run(call) {
       const edit = { kind: 'edit', name: 'bit-field', words: call.args.slice(2) } as const;
       const refusal = refusalOf(edit);

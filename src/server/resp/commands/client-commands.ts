@@ -54,7 +54,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '[TYPE NORMAL | MASTER | REPLICA | PUBSUB] [ID client-id [client-id ...]]',
     summary: 'Describes the connections of this node, a line each.',
     since: '2.4.0',
-    complexity: 'O(N) where N is the number of connections',
+    complexity: 'O(N) for N connections',
     run({ args, server }) {
       let sessions: readonly Session[] = [...server.sessions()];
       const filter = argumentAt(args, 2).toLowerCase();
@@ -195,7 +195,7 @@ export const CLIENT_COMMANDS = commandGroup('connection', [
     categories: '@slow',
     summary: 'Commands about connections.',
     since: '2.4.0',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: SUBCOMMANDS,
   },
 ]);

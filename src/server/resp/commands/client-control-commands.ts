@@ -23,7 +23,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
     syntax: `ip:port | ${FILTERS}`,
     summary: 'Closes connections of this node; by ID or USER, of all nodes.',
     since: '2.4.0',
-    complexity: 'O(N) where N is the number of connections',
+    complexity: 'O(N) for N connections',
     run(call) {
       if (call.args.length > 3) return killFiltered(call);
       const address = call.args[2]?.toString('latin1');
@@ -56,7 +56,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
     arity: 2,
     summary: 'Lets them go on.',
     since: '6.2.0',
-    complexity: 'O(N) where N is the number of paused clients',
+    complexity: 'O(N) for N paused clients',
     run({ server }) {
       server.diagnostics.resume();
       return OK;

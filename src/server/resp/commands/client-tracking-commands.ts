@@ -29,7 +29,7 @@ export const CLIENT_TRACKING: readonly Row[] = [
       '[BCAST] [OPTIN] [OPTOUT] [NOLOOP]',
     summary: 'Tells this client which values that it has read are out of date.',
     since: '6.0.0',
-    complexity: 'O(1). Some options may introduce additional complexity.',
+    complexity: 'O(1), plus the work of checking any prefixes',
     async run(call) {
       const { args, server, session } = call;
       const options = optionsIn(call);

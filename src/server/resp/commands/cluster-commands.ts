@@ -10,7 +10,7 @@ import { error, map, type Reply } from '../reply.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const CHANGING = 'nondeterministic_output';
-const PER_NODE = 'O(N) where N is the number of nodes';
+const PER_NODE = 'O(N) for N nodes';
 
 const part = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
   ...row,
@@ -25,7 +25,7 @@ const SUBCOMMANDS: readonly Row[] = [
     tips: CHANGING,
     summary: 'Answers which node to ask for which range of slots.',
     since: '3.0.0',
-    complexity: 'O(N) where N is the number of ranges',
+    complexity: 'O(N) for N ranges',
     run({ session, store }) {
       session.isClusterAware = true;
       return slotsReply(store.cluster.status(), session.localAddress);
@@ -83,7 +83,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: 'key',
     summary: 'Answers the slot of a key.',
     since: '3.0.0',
-    complexity: 'O(N) where N is the number of bytes in the key',
+    complexity: 'O(N) for a key of N bytes',
     run({ args }) {
       return slotOf(args[2] as Buffer);
     },
@@ -109,7 +109,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: 'slot count',
     summary: 'Lists keys of a slot.',
     since: '3.0.0',
-    complexity: 'O(N) where N is the number of keys asked for',
+    complexity: 'O(N) for N requested keys',
     async run({ args, session, store }) {
       const [slot, count] = [integer64(args[2]), integer64(args[3])];
       if (slot === undefined || count === undefined) return NOT_AN_INTEGER;
@@ -151,7 +151,7 @@ export const CLUSTER_COMMANDS = commandGroup('cluster', [
     categories: '@slow',
     summary: 'Commands about the cluster.',
     since: '3.0.0',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: SUBCOMMANDS,
   },
 ]);

@@ -32,7 +32,7 @@ export const CONFIG_SUBCOMMANDS: readonly Row[] = [
     syntax: 'parameter [parameter ...]',
     summary: 'Answers the parameters whose names match a glob.',
     since: '2.0.0',
-    complexity: 'O(N) where N is the number of parameters',
+    complexity: 'O(N) for N parameters',
     /** Names are matched in any case, and each parameter is answered once. */
     run(call) {
       const globs = call.args.slice(2).map((pattern) => parseClientGlob(lowerCase(pattern)));
@@ -50,7 +50,7 @@ export const CONFIG_SUBCOMMANDS: readonly Row[] = [
     syntax: 'parameter value [parameter value ...]',
     summary: 'Changes a parameter on all nodes, or confirms the value of a fixed one.',
     since: '2.0.0',
-    complexity: 'O(N) where N is the number of parameters',
+    complexity: 'O(N) for N parameters',
     run: setParameters,
   }),
   admin({

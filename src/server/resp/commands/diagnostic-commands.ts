@@ -33,7 +33,7 @@ const SLOWLOG: readonly Row[] = [
     tips: `${ALL_NODES} nondeterministic_output`,
     syntax: '[count]',
     summary: 'Answers the latest slow commands.',
-    complexity: 'O(N) where N is the number of commands',
+    complexity: 'O(N) for N commands',
     run({ args, server }) {
       const count = args[2] === undefined ? BigInt(SLOW_COMMANDS_SHOWN) : integer64(args[2]);
       if (args.length > 3) {
@@ -108,7 +108,7 @@ const LATENCY: readonly Row[] = [
     arity: -2,
     syntax: '[command [command ...]]',
     summary: 'Answers how long commands took; of plain GET and SET every sixteenth is timed.',
-    complexity: 'O(N) where N is the number of commands',
+    complexity: 'O(N) for N commands',
     run: histograms,
   }),
 ];
@@ -234,7 +234,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     categories: '@slow',
     summary: 'Commands about the log of slow commands.',
     since: '2.2.12',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: SLOWLOG,
   },
   {
@@ -244,7 +244,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     categories: '@slow',
     summary: 'Commands about how long commands take.',
     since: '2.8.13',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: LATENCY,
   },
   {
@@ -254,7 +254,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     categories: '@slow',
     summary: 'Commands about memory.',
     since: '4.0.0',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: MEMORY,
   },
   {
@@ -264,7 +264,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     categories: '@slow',
     summary: 'Commands about modules, of which there are none.',
     since: '4.0.0',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: [
       {
         name: 'list',

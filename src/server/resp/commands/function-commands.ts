@@ -35,7 +35,7 @@ const BAD_POLICY = error(
 
 /** `find`: how functions find the commands that they call. */
 export function functionCommands(find: FindCommand): CommandEntry[] {
-  const complexity = 'Depends on the function that is executed.';
+  const complexity = 'That of the function and the commands that it calls';
   const syntax = 'function numkeys [key [key ...]] [arg [arg ...]]';
   const runs = (isReadOnly: boolean): Handler => {
     return (call) => callFunction(call, find, isReadOnly);

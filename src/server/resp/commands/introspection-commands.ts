@@ -11,7 +11,7 @@ import { SYNTAX_ERROR } from './key-access.ts';
 
 const NO_PLACES = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';
-const PER_COMMAND = 'O(N) where N is the number of commands asked for';
+const PER_COMMAND = 'O(N) for N requested commands';
 
 const part = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
   ...row,
@@ -79,7 +79,7 @@ function subcommandRows(index: CommandIndex): Row[] {
       syntax: 'command [arg [arg ...]]',
       summary: 'Answers which words of a command are keys.',
       since: '2.8.13',
-      complexity: 'O(N) where N is the number of words',
+      complexity: 'O(N) for N arguments',
       run({ args }) {
         const words = args.slice(2);
         const found = index.find(words);

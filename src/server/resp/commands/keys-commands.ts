@@ -8,7 +8,7 @@ import { error, type Reply, simple } from '../reply.ts';
 import { KeyAccess } from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
 
-const PER_KEY = 'O(N) where N is the number of keys';
+const PER_KEY = 'O(N) for N keys';
 const MOVE_REFUSED = error(
   'ERR MOVE is not allowed in cluster mode (SELECT the other database and write the key there)',
 );

@@ -63,7 +63,7 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
     categories: '@slow',
     summary: 'Commands about how a value is held.',
     since: '2.2.3',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: [
       about(
         {

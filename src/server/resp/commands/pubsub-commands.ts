@@ -21,7 +21,7 @@ const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Names per part of a long reply. */
 const PIECE_NAMES = 10_000;
 const CATEGORIES = '@pubsub @slow';
-const PER_NAME = 'O(N) where N is the number of names';
+const PER_NAME = 'O(N) for N names';
 
 interface Kin {
   readonly name: string;
@@ -53,7 +53,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
     syntax: 'channel message',
     summary: 'Sends a message to all who listen to a channel, on every node.',
     since: '2.0.0',
-    complexity: 'O(N) where N is the number of listeners and patterns',
+    complexity: 'O(N) for N subscribers and patterns',
     run: (call) => publish(call, 'channels'),
   },
   {
@@ -65,7 +65,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
     syntax: 'shardchannel message',
     summary: 'Sends a message to all who listen to a sharded channel.',
     since: '7.0.0',
-    complexity: 'O(N) where N is the number of listeners',
+    complexity: 'O(N) for N subscribers',
     run: (call) => publish(call, 'shardChannels'),
   },
   {
@@ -75,7 +75,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
     categories: '@slow',
     summary: 'Commands about channels.',
     since: '2.8.0',
-    complexity: 'Depends on subcommand.',
+    complexity: 'See each subcommand',
     subcommands: [
       namesRow('channels', 'channels', '2.8.0'),
       countsRow('numsub', 'channels', '2.8.0'),
@@ -153,7 +153,7 @@ function namesRow(name: string, scope: Scope, since: string): Row {
     syntax: '[pattern]',
     summary: 'Lists what somebody listens to.',
     since,
-    complexity: 'O(N) where N is the number of names',
+    complexity: 'O(N) for N names',
     async run(call) {
       const [, , pattern, more] = call.args;
       if (more !== undefined) return wrongCount(call);

@@ -20,7 +20,7 @@ function rangeRow(name: string, summary: string, since: string): Row {
     syntax: 'key start end',
     summary,
     since,
-    complexity: 'O(N) where N is the length of the reply',
+    complexity: 'O(N) for a reply of N bytes',
     run(call) {
       const { args } = call;
       const [start, end] = [integer64(args[2]), integer64(args[3])];
@@ -45,7 +45,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     syntax: 'key value',
     summary: 'Appends to the value of a key; answers how many bytes it has then.',
     since: '2.0.0',
-    complexity: 'O(N) where N is the length of the value afterwards',
+    complexity: 'O(N) for a resulting value of N bytes',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'append', call.args.slice(2));
     },
@@ -61,7 +61,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     syntax: 'key offset value',
     summary: 'Overwrites a part of the value, which grows if it is shorter.',
     since: '2.2.0',
-    complexity: 'O(N) where N is the length of the value afterwards',
+    complexity: 'O(N) for a resulting value of N bytes',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'set-range', call.args.slice(2));
     },
@@ -75,7 +75,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     syntax: 'key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]',
     summary: 'Answers the longest text that both values contain in order, with gaps.',
     since: '7.0.0',
-    complexity: 'O(N*M) where N and M are the lengths of the values',
+    complexity: 'O(N*M) for values of N and M bytes',
     run: compareValues,
   },
 ]);

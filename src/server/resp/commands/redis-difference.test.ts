@@ -39,6 +39,11 @@ const DIFFERENCES: Readonly<Record<string, string>> = {
   'CONFIG GET appendonly': '*2\r\n$10\r\nappendonly\r\n$3\r\nyes\r\n',
 };
 
+/** The note on a key specification is prose, which we write in our own words. */
+function withoutNoteTexts(reply: string): string {
+  return reply.replace(/(\$5\r\nnotes\r\n)\$\d+\r\n.*/g, '$1');
+}
+
 let redis: TestRedisServer;
 before(async () => {
   if (isAvailable('redis7')) redis = await TestRedisServer.start();
@@ -57,8 +62,8 @@ for (const name of readdirSync(TRANSCRIPTS)) {
       const writer = new RespWriter();
       writer.write(await client.runWords(words));
       compared++;
-      const ours = writer.take().toString('latin1');
-      const theirs = (await redis.ask(words)).toString('latin1');
+      const ours = withoutNoteTexts(writer.take().toString('latin1'));
+      const theirs = withoutNoteTexts((await redis.ask(words)).toString('latin1'));
       const expected = DIFFERENCES[line] ?? theirs;
       if (ours !== expected)
         different[line] = `ours ${JSON.stringify(ours)}, redis ${JSON.stringify(theirs)}`;

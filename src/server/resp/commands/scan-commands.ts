@@ -20,7 +20,7 @@ import { error, OK, type Reply, streamedArray } from '../reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 
-const PER_KEY = 'O(N) where N is the number of keys in the keyspace';
+const PER_KEY = 'O(N) for N keys in the keyspace';
 const SWAPDB_REFUSED = error('ERR SWAPDB is not allowed in cluster mode (nothing was swapped)');
 const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';
@@ -53,7 +53,7 @@ export const SCAN_COMMANDS = [
       syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
       summary: 'Lists the keys of the whole cluster page by page; a cursor is good on every node.',
       since: '2.8.0',
-      complexity: 'O(1) for every call. O(N) for a complete iteration.',
+      complexity: 'O(COUNT) per page, so O(N) to visit N keys',
       async run(call) {
         const from = positionOf(call.args[1] as Buffer);
         if (from === undefined) return error('ERR invalid cursor');

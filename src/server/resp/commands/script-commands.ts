@@ -51,7 +51,7 @@ export const MAY_READ =
 
 /** `find`: how scripts find the commands that they call. */
 export function scriptCommands(find: FindCommand): CommandEntry[] {
-  const complexity = 'Depends on the script that is executed.';
+  const complexity = 'That of the script and the commands that it calls';
   const runs = (isReadOnly: boolean, given: Kind['given']): Handler => {
     return (call) => evaluate(call, find, { isReadOnly, given });
   };
@@ -141,7 +141,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: 'sha1 [sha1 ...]',
     summary: 'Answers which scripts a node of the cluster knows.',
     since: '2.6.0',
-    complexity: 'O(N) where N is the number of scripts',
+    complexity: 'O(N) for N scripts',
     async run({ args, server, store }) {
       const shas = args.slice(2).map((each) => each.toString('latin1').toLowerCase());
       const wellFormed = shas.filter((sha) => SHA.test(sha));

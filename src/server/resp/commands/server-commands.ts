@@ -19,7 +19,7 @@ export const SERVER_COMMANDS = [
       categories: '@slow',
       summary: 'Commands about the configuration.',
       since: '2.0.0',
-      complexity: 'Depends on subcommand.',
+      complexity: 'See each subcommand',
       subcommands: CONFIG_SUBCOMMANDS,
     },
     {

@@ -21,7 +21,7 @@ import {
 import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 import { keyIndexesBackward, ManyKeys, SeenKeys } from './many-keys.ts';
 
-const SET_NOTES = 'RW and ACCESS due to the optional `GET` argument';
+const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
 const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
 
 const SEVERAL_SLOTS = error(
@@ -80,7 +80,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     syntax: 'key [key ...]',
     summary: 'Answers the values of several keys, read side by side.',
     since: '1.0.0',
-    complexity: 'O(N) where N is the number of keys',
+    complexity: 'O(N) for N keys',
     /**
      * A key that could not be read makes the whole command an error, because a null in its place
      * would say that the key does not exist.
@@ -99,7 +99,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     syntax: 'key value [key value ...]',
     summary: 'Gives several keys their values, each on its own: not one transaction.',
     since: '1.0.1',
-    complexity: 'O(N) where N is the number of keys',
+    complexity: 'O(N) for N keys',
     /** Not atomic: each key is written by itself, because the keys may live on different nodes. */
     run(call) {
       const { args } = call;
@@ -120,7 +120,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     syntax: 'key value [key value ...]',
     summary: 'Gives keys of one slot their values, all of them or, if any exists, none.',
     since: '1.0.1',
-    complexity: 'O(N) where N is the number of keys',
+    complexity: 'O(N) for N keys',
     run: setAllIfAbsent,
   },
   {

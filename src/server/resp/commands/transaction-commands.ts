@@ -80,7 +80,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
     syntax: 'key [key ...]',
     summary: 'Lets the next EXEC do nothing if one of these keys has changed by then.',
     since: '2.2.0',
-    complexity: 'O(N) where N is the number of keys',
+    complexity: 'O(N) for N keys',
     run: watch,
   },
   {

@@ -63,7 +63,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     syntax: 'source destination [DB destination-db] [REPLACE]',
     summary: 'Copies a value to another key; answers 1 if it did.',
     since: '6.2.0',
-    complexity: 'O(N) where N is the length of the value',
+    complexity: 'O(N) for a value of N bytes',
     run: copy,
   },
   {
@@ -76,7 +76,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     syntax: 'key',
     summary: 'Answers a value in the format that RESTORE takes, here or in Redis.',
     since: '2.6.0',
-    complexity: 'O(N) where N is the length of the value',
+    complexity: 'O(N) for a value of N bytes',
     async run(call) {
       const live = await read(new KeyAccess(call), call.args[1] as Buffer);
       return live === undefined ? null : 'value' in live ? dumpOf(live.value) : live.reply;
@@ -91,7 +91,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     syntax: RESTORE_SYNTAX,
     summary: 'Gives a key the value that DUMP answered, here or in Redis.',
     since: '2.6.0',
-    complexity: 'O(N) where N is the length of the value',
+    complexity: 'O(N) for a value of N bytes',
     run: restore,
   },
   {
@@ -103,7 +103,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     syntax: RESTORE_SYNTAX,
     summary: 'RESTORE as a node of a Redis cluster sends it for MIGRATE.',
     since: '3.0.0',
-    complexity: 'O(N) where N is the length of the value',
+    complexity: 'O(N) for a value of N bytes',
     run: restore,
   },
 ]);

@@ -16,7 +16,7 @@ import {
 } from './string-commands.ts';
 
 const UPDATES = 'RW access update';
-const GETEX_NOTES = 'RW and UPDATE because it changes the TTL';
+const GETEX_NOTES = 'The key is written too, since its expiry time may change';
 
 function setExpiringRow(name: string, time: string, unit: ExpiryUnit, since: string): Row {
   return {
