@@ -71,3 +71,13 @@ export function writeAtOnce(socket: Socket, bytes: Buffer, length: number): numb
     return 0;
   }
 }
+
+/** Sends several buffers with one system call, without copying them. */
+export function writeTogether(socket: Socket, parts: readonly Buffer[]): void {
+  socket.cork();
+  for (const part of parts) {
+    noteTraffic(part.length);
+    socket.write(part);
+  }
+  socket.uncork();
+}

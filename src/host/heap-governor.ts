@@ -7,8 +7,8 @@
 //   old garbage, buffers included       140 MiB      24 MiB         8 MiB
 //
 // malloc keeps most of the memory that was once in use, so these peaks add up. Flags for heap sizes
-// take effect only when a process starts. The governor uses flags that V8 reads while it runs, so it
-// works however the node was started. If a later V8 ignores them, the node only takes more memory.
+// take effect only when a process starts. The governor uses flags that V8 reads while it runs, so
+// it works however the node was started. If a later V8 ignores them, the node takes more memory.
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
@@ -34,7 +34,7 @@ const MARKING_INTERVAL_MS = 150;
  * Marking runs on other threads, which a busy machine may starve. At this multiple of the allowance
  * the main thread stops to finish it.
  */
-const OVERDUE_FACTOR = 3;
+const OVERDUE_FACTOR = 2;
 
 type Collect = (options?: { readonly type: 'minor' }) => void;
 

@@ -94,6 +94,7 @@ export class NodeDiskFile implements DiskFile {
   }
 
   async writeThrough(bytes: Buffer, offset: number): Promise<void> {
+    noteTraffic(bytes.length);
     try {
       this.#through ??= WriteThrough.open(this.#path);
       await (await this.#through).write(bytes, offset);

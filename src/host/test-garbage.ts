@@ -1,5 +1,5 @@
-// A program for heap-governor.test.ts. It allocates buffers as a busy node does, and
-// prints by how many MiB its resident memory has grown. The argument `governed` starts the governor.
+// A program for heap-governor.test.ts. It allocates buffers as a busy node does, and prints by
+// how many MiB its resident memory has grown. The argument `governed` starts the governor.
 
 import { setImmediate } from 'node:timers/promises';
 import { governMainHeap, noteTraffic } from './heap-governor.ts';

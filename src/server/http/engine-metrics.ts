@@ -82,6 +82,14 @@ const MEMORY_ROWS: readonly MetricRow[] = [
     ofEngine(({ entries }) => entries),
   ),
   gauge(
+    'kvorum_memory_budget_bytes',
+    'The setting --memory.',
+    ofEngine(({ memoryBudgetBytes }) => memoryBudgetBytes),
+  ),
+  gauge('kvorum_memory_bytes', 'How --memory is divided among its parts.', (_, node) =>
+    node === undefined ? [] : labelled('part', node.engine.memoryByPart),
+  ),
+  gauge(
     'kvorum_engine_memory_bytes',
     'Memory that the memtables of the storage engine take.',
     ofEngine(({ memoryBytes }) => memoryBytes),

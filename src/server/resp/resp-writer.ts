@@ -11,7 +11,7 @@
 
 import type { Socket } from 'node:net';
 import type { ByteSpan } from '../../base/bytes.ts';
-import { writeAtOnce } from '../../host/cheap-sockets.ts';
+import { writeAtOnce, writeTogether } from '../../host/cheap-sockets.ts';
 import type { Reply, ReplyNode } from './reply.ts';
 import { OK } from './reply.ts';
 
@@ -89,9 +89,7 @@ export class RespWriter {
       return;
     }
     if (this.#length > 0) this.#fullParts.push(this.take());
-    socket.cork();
-    for (const part of this.#fullParts) socket.write(part);
-    socket.uncork();
+    writeTogether(socket, this.#fullParts);
     this.#fullParts = [];
     this.#fullPartsBytes = 0;
   }

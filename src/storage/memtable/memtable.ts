@@ -194,8 +194,8 @@ export class Memtable {
 }
 
 /**
- * A key counts at least 40 bytes towards a full memtable and takes 9 to 18 bytes of the index. So an
- * index half as large as the records is enough even for the smallest keys; below this minimum it
+ * A key counts at least 40 bytes towards a full memtable and takes 9 to 18 bytes of the index. So
+ * an index half as large as the records is enough even for the smallest keys; below this minimum it
  * would have to grow at once.
  */
 const INDEX_BYTES_MIN = 8192;
