@@ -5,22 +5,20 @@
 //   KVORUM_WRITE_DOCS=yes npm test -- test/libraries     writes the table of that page
 
 import { deepEqual, equal, match } from 'node:assert/strict';
-import { fork, spawnSync } from 'node:child_process';
+import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { withSection } from '../bench/figures-page.ts';
 import { type RunningCluster, startCluster } from './cluster-fixture.ts';
+import { installLibraries, PROGRAMS } from './install-libraries.ts';
 import { requires } from './tools.ts';
 
-const PROGRAMS = fileURLToPath(new URL('libraries', import.meta.url));
 const PAGE = fileURLToPath(new URL('../docs/libraries.md', import.meta.url));
 const EXPORTER = 'prometheus-redis-exporter';
-const INSTALL_MS_MAX = 10 * 60_000;
 const PROGRAM_MS_MAX = 2 * 60_000;
 /** A program opens with the name of its library and what that does. */
 const HEADER = /^\/\/ (\S+): ((?:.*\n\/\/ )*.*)\n\n/;
@@ -36,7 +34,7 @@ interface Program {
 }
 
 test('libraries do what they are for', async (t) => {
-  const folder = installed(t);
+  const folder = installLibraries(t);
   const cluster = await startCluster({ nodes: 3, owner: t });
   const rows: Row[] = [];
   const names = readdirSync(PROGRAMS).filter((name) => name.endsWith('.js'));
@@ -55,17 +53,6 @@ test('libraries do what they are for', async (t) => {
   deepEqual(stated, rows);
   equal(rowsIn(page).length, names.flatMap(programIn).length);
 });
-
-/** A folder with the programs and what they import. */
-function installed(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), 'kvorum-libraries-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  cpSync(PROGRAMS, folder, { recursive: true });
-  const options = { cwd: folder, timeout: INSTALL_MS_MAX, encoding: 'utf8' } as const;
-  const { status, stderr } = spawnSync('npm', ['ci', '--ignore-scripts'], options);
-  equal(status, 0, stderr);
-  return folder;
-}
 
 function programIn(file: string): Program[] {
   const [, library, lines = ''] = HEADER.exec(readFileSync(join(PROGRAMS, file), 'utf8')) ?? [];

@@ -20,7 +20,7 @@ export { formatGeneral } from './runtime/number-format.ts';
 export { parseNumber, toInt64 } from './runtime/number-parse.ts';
 export { index, toNumber, toText } from './runtime/operations.ts';
 export { RunLocal, retain } from './runtime/run-state.ts';
-export { truncateAtNul } from './runtime/strings.ts';
+export { mapBytes, truncateAtNul } from './runtime/strings.ts';
 export { LuaTable } from './runtime/table.ts';
 export {
   firstResult,

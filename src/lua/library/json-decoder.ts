@@ -110,6 +110,7 @@ class JsonDecoder {
     const text = this.#text;
     let character = text[this.#at] ?? '\0';
     while (character === ' ' || character === '\n' || character === '\t' || character === '\r') {
+      spend(4);
       character = text[++this.#at] ?? '\0';
     }
     spend(40);

@@ -11,7 +11,7 @@ import {
 import { libraryError } from '../runtime/errors.ts';
 import { Closure, NativeFunction } from '../runtime/functions.ts';
 import { allocateString, spend } from '../runtime/meter.ts';
-import { substring } from '../runtime/strings.ts';
+import { mapBytes, substring } from '../runtime/strings.ts';
 import type { Results, Values } from '../runtime/values.ts';
 import type { Members } from './library-table.ts';
 import { format } from './string-format.ts';
@@ -53,7 +53,10 @@ export const STRING_FUNCTIONS: Members = {
     allocateString(text.length * count);
     return text.repeat(count);
   },
-  reverse: (args) => toBytes(checkString(args, 0)).reverse().toString('latin1'),
+  reverse(args) {
+    const text = checkString(args, 0);
+    return mapBytes(text, (_, at) => text.charCodeAt(text.length - 1 - at));
+  },
   sub(args) {
     const text = checkString(args, 0);
     const first = absolutePosition(checkInt64(args, 1), text.length);
@@ -76,13 +79,6 @@ function byte(args: Values): Results {
   return codes;
 }
 
-/** Charges a result of the same length, and a pass over its bytes. */
-function toBytes(text: string): Buffer {
-  allocateString(text.length);
-  spend(200 + 4 * text.length);
-  return Buffer.from(text, 'latin1');
-}
-
 /** Changes the case of the 26 letters that begin with `firstLetter`. */
 function changeCase(text: string, firstLetter: 'a' | 'A'): string {
   spend(text.length);
@@ -91,10 +87,5 @@ function changeCase(text: string, firstLetter: 'a' | 'A'): string {
     return firstLetter === 'a' ? text.toUpperCase() : text.toLowerCase();
   }
   const first = firstLetter.charCodeAt(0);
-  const bytes = toBytes(text);
-  for (let at = 0; at < bytes.length; at++) {
-    const code = bytes[at] as number;
-    if (code >= first && code < first + 26) bytes[at] = code ^ 0x20;
-  }
-  return bytes.toString('latin1');
+  return mapBytes(text, (code) => (code >= first && code < first + 26 ? code ^ 0x20 : code));
 }

@@ -23,6 +23,18 @@ export function truncateAtNul(text: string): string {
   return end < 0 ? text : text.slice(0, end);
 }
 
+/** Replaces each byte. Work is charged as it is done, so a long text can be interrupted. */
+export function mapBytes(text: string, replace: (code: number, at: number) => number): string {
+  allocateString(text.length);
+  spend(200);
+  const bytes = Buffer.allocUnsafe(text.length);
+  for (let at = 0; at < text.length; at++) {
+    spend(4);
+    bytes[at] = replace(text.charCodeAt(at), at);
+  }
+  return bytes.toString('latin1');
+}
+
 /** Builds the result of a native function, and charges each part before it is added. */
 export class StringBuilder {
   length = 0;

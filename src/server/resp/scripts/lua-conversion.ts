@@ -6,6 +6,7 @@ import {
   formatGeneral,
   LuaTable,
   type LuaValue,
+  mapBytes,
   parseNumber,
   spend,
   toInt64,
@@ -83,8 +84,9 @@ function trimLineEnds(text: string): string {
 
 function toOneLine(text: string): string {
   if (text.length > VALUE_BYTES_MAX) throw new ValueLimitError('bytes');
-  spend(10 * text.length);
-  return text.replace(/[\r\n]/g, ' ');
+  spend(text.length);
+  if (!/[\r\n]/.test(text)) return text;
+  return mapBytes(text, (code) => (code === 0x0a || code === 0x0d ? 0x20 : code));
 }
 
 export function errorValue(text: string): ScriptText {
