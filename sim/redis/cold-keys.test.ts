@@ -9,11 +9,14 @@ import { RedisCluster } from './redis-cluster.ts';
 
 const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`);
 const FILLER = 'x'.repeat(200);
+const OPTIONS = {
+  storage: { memtableBytesMax: 8_192, blockCacheBytes: 4 << 20 },
+  antiEntropyMs: 3_600_000,
+};
 
 test('reads, puts and deletes of keys on the disk wait for it, and then join a batch', async () => {
   const world = new SimWorld(1);
-  const storage = { memtableBytesMax: 8_192, blockCacheBytes: 4 << 20 };
-  const cluster = await RedisCluster.started(world, 4, { storage, antiEntropyMs: 3_600_000 });
+  const cluster = await RedisCluster.started(world, 4, OPTIONS);
   const client = cluster.connect('n1');
   const sendAll = async (command: (key: string) => Word[]) => {
     const replies = await world.settle(
@@ -49,5 +52,25 @@ test('reads, puts and deletes of keys on the disk wait for it, and then join a b
     assert.deepEqual([after.batched - before.batched, after.left - before.left], [KEYS.length, 0]);
   }
   client.close();
+  await world.settle(cluster.closeAll());
+});
+
+test('a read finds a write that its coordinator lacks on the disk of a replica', async () => {
+  const world = new SimWorld(1);
+  const cluster = await RedisCluster.started(world, 3, OPTIONS);
+  const sendAll = async (name: string, command: (key: string) => Word[]) => {
+    const client = cluster.connect(name);
+    const replies = await world.settle(
+      Promise.all(KEYS.map((key) => client.send(...command(key)))),
+    );
+    client.close();
+    return [...new Set(replies.map(String))];
+  };
+  world.node('n3').directory.setPace({ memoryShare: 0 });
+  world.network.partition(['n1'], ['n2']);
+  assert.deepEqual(await sendAll('n2', (key) => ['SET', key, 'missed']), ['OK']);
+  for (const round of [1, 2, 3]) await sendAll('n3', (key) => ['SET', `${round}${key}`, FILLER]);
+  await world.runFor(500);
+  assert.deepEqual(await sendAll('n1', (key) => ['GET', key]), ['missed']);
   await world.settle(cluster.closeAll());
 });

@@ -69,8 +69,8 @@ export class LayeredView implements Reader {
   }
 
   /**
-   * Keeps the memtables' memory and the tables' files until unpin(). Flushed memtables are read only
-   * before a lookup waits, so their memory may be reused.
+   * Keeps the memtables' memory and the tables' files until unpin(). Flushed memtables are read
+   * only before a lookup waits, so their memory may be reused.
    */
   pin(): void {
     for (const memtable of this.#memtables) memtable.hold();

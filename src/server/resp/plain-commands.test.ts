@@ -310,7 +310,7 @@ describe('the replies to plain commands', () => {
 });
 
 describe('the memory of pipelines', () => {
-  it('makes large values wait while other connections have spent it, but not small ones', async () => {
+  it('makes only large values wait while other connections have spent it', async () => {
     const talk = new Conversation();
     const large = 'v'.repeat(200_000);
     talk.receive(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${large.length}\r\n${large}\r\n`);
