@@ -1,11 +1,13 @@
 // Decides when batches are sent: at the end of the event-loop tick, unless earlier batches of the
 // keyspace are still in flight. Then the next batches wait and grow. All batches of a keyspace
-// leave together, whatever their replica sets, so that each peer gets one frame for all of them.
+// leave together, whatever their replica sets, so that each peer gets one request for all of them.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
+import type { ReplicationContext } from '../context.ts';
 import type { GetBatch } from './get-batch.ts';
 import type { KeepBatch } from './keep-batch.ts';
+import { MergedRequests } from './merged-requests.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
 
 /** The filling batches of one replica set. */
@@ -62,6 +64,7 @@ export class BatchScheduler {
   /** Number of the current tick. It advances only after a call of awaitTickEnd(). */
   tick = 0;
   readonly #clock: Clock;
+  readonly #requests: MergedRequests;
   readonly #onTickEnd: () => void;
   /** By keyspace. */
   readonly #windows = new Map<KeyspaceNumber, SendWindow>();
@@ -72,8 +75,9 @@ export class BatchScheduler {
   #isTickEndAwaited = false;
 
   /** `onTickEnd` runs before the batches of a tick are sent. */
-  constructor(clock: Clock, onTickEnd: () => void) {
+  constructor({ clock, peers }: ReplicationContext, onTickEnd: () => void) {
     this.#clock = clock;
+    this.#requests = new MergedRequests(peers);
     this.#onTickEnd = onTickEnd;
   }
 
@@ -126,7 +130,7 @@ export class BatchScheduler {
     set.gets = undefined;
     set.window.getsInFlight += gets.count;
     gets.leavesAtOnce = true;
-    gets.send();
+    gets.send(this.#requests);
     return true;
   }
 
@@ -162,9 +166,21 @@ export class BatchScheduler {
     this.#isTickEndAwaited = false;
     this.tick += 1;
     this.#onTickEnd();
-    for (const batch of full) sendUnlessEmpty(batch);
+    for (const batch of full) sendUnlessEmpty(batch, this.#requests);
     for (const window of due) this.#send(window, false);
   };
+
+  #sendEach(
+    queues: readonly BatchQueue[],
+    send: (queue: BatchQueue, via: MergedRequests) => void,
+  ): void {
+    const sendAll = () => {
+      for (const queue of queues) send(queue, this.#requests);
+    };
+    // A single batch is encoded once for all its peers.
+    if (queues.length > 1) this.#requests.merge(sendAll);
+    else sendAll();
+  }
 
   #markDue(window: SendWindow): void {
     this.awaitTickEnd();
@@ -180,11 +196,11 @@ export class BatchScheduler {
     const maySendGets = isForced || window.getsInFlight < IN_FLIGHT_MAX;
     const hasRoom = window.logging === 0 && window.putsInFlight < IN_FLIGHT_MAX;
     if (isForced || hasRoom || (maySendGets && queues.some(hasSeenPuts))) {
-      for (const queue of queues) sendPuts(queue);
+      this.#sendEach(queues, sendPuts);
       for (const batch of window.forwardedPuts.splice(0)) batch.send();
     }
     if (maySendGets) {
-      for (const queue of queues) sendGets(queue);
+      this.#sendEach(queues, sendGets);
       for (const batch of window.forwardedGets.splice(0)) batch.send();
     }
     for (const queue of queues) {
@@ -206,20 +222,20 @@ function hasSeenPuts({ gets, puts }: BatchQueue): boolean {
   return gets !== undefined && puts !== undefined && gets.lastSequence >= puts.firstSequence;
 }
 
-function sendPuts(queue: BatchQueue): void {
+function sendPuts(queue: BatchQueue, via: MergedRequests): void {
   const { puts } = queue;
   if (puts === undefined) return;
   queue.puts = undefined;
   notePutsSent(queue.window, puts.count);
-  sendUnlessEmpty(puts);
+  sendUnlessEmpty(puts, via);
 }
 
-function sendGets(queue: BatchQueue): void {
+function sendGets(queue: BatchQueue, via: MergedRequests): void {
   const { gets } = queue;
   if (gets === undefined) return;
   queue.gets = undefined;
   queue.window.getsInFlight += gets.count;
-  gets.send();
+  gets.send(via);
 }
 
 function notePutsSent(window: SendWindow, count: number): void {
@@ -228,7 +244,7 @@ function notePutsSent(window: SendWindow, count: number): void {
 }
 
 /** A batch is begun for the first put of a tick, which may turn out to be none for a batch. */
-function sendUnlessEmpty(batch: GetBatch | PutBatch | KeepBatch): void {
-  if (batch.count > 0) batch.send();
+function sendUnlessEmpty(batch: GetBatch | PutBatch | KeepBatch, via: MergedRequests): void {
+  if (batch.count > 0) batch.send(via);
   else batch.items.release();
 }

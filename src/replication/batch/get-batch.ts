@@ -14,6 +14,7 @@ import type { ExpectedAnswers, GetOutcome, Receipt } from '../protocol/request.t
 import { DISK_SLOW_MS, type PendingRead } from '../read/hedger.ts';
 import type { PendingWrite } from '../write/replicated-write.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
+import type { MergedRequests } from './merged-requests.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 
@@ -129,13 +130,13 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   }
 
   /** Asks other primaries. Called once. */
-  send(): void {
+  send(via: MergedRequests): void {
     const { keyspace, needed, question: kind } = this.#terms;
     const { replica } = this.#parts.context;
     this.request = { kind, keyspace: keyspace.number, items: this.items.view() };
     const kept = replica.whenKept(keyspace, { sequence: this.#sequence });
     if (kept !== undefined) this.#awaitOwn(kept);
-    for (let i = 0; i < needed; i++) this.#askNext();
+    for (let i = 0; i < needed; i++) this.#askNext(via);
     this.#conclude();
   }
 
@@ -192,7 +193,7 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   }
 
   /** Asks the next member that was not asked yet; false if there is none. */
-  #askNext(): boolean {
+  #askNext(via?: MergedRequests): boolean {
     const { context, coordinator } = this.#parts;
     const { hedger } = coordinator.reader;
     const member = this.#terms.others[this.#asked];
@@ -206,7 +207,7 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
       this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
       hedger.watch(member, this);
     }
-    context.peers.ask([member], this);
+    (via ?? context.peers).ask([member], this);
     return true;
   }
 

@@ -47,6 +47,7 @@ import {
 } from '../write/replicated-write.ts';
 import { WriteQuorum } from '../write/write-quorum.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
+import type { MergedRequests } from './merged-requests.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';
 
 export interface PutBatchParts {
@@ -207,7 +208,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   }
 
   /** Asks the other holders. Called once, at the end of the tick. */
-  send(): void {
+  send(via: MergedRequests): void {
     const { context, coordinator } = this.#parts;
     const { peers, view } = context;
     const { absent, holders, keyspace } = this.#terms;
@@ -217,7 +218,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     this.#isSent = true;
     if (others.length === 0) coordinator.ownDisk.add(this);
     else if (areLocal(view, others) || !peers.allSupport('forwarded-batches'))
-      peers.ask(others, this);
+      via.ask(others, this);
     else askAcrossDataCenters(context, others, this);
     this.#durable = this.#whenDurable();
     this.#durable.then(

@@ -87,7 +87,7 @@ export class TurnBatches implements PlainRequests {
   constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
     const { counters } = this;
     const copies = new PlainCopies(context, context.replica);
-    const scheduler = new BatchScheduler(context.clock, () => {
+    const scheduler = new BatchScheduler(context, () => {
       this.#reads.endTick();
       this.#linearizable.endTick();
     });

@@ -1,0 +1,74 @@
+// What Redis clients get from a node that holds only some of their keys.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { RemotePeers } from '../../src/node/remote-peers.ts';
+import type { Node } from '../../src/node/node.ts';
+import { SimWorld } from '../sim-host.ts';
+import type { Word } from './redis-client.ts';
+import { RedisCluster } from './redis-cluster.ts';
+
+const KEYS = Array.from({ length: 40 }, (_, i) => `k${i}`);
+
+test('a node serves keys that it does not hold', async (t) => {
+  const world = new SimWorld(1);
+  const cluster = await RedisCluster.started(world, 5, { storage: {}, antiEntropyMs: 3_600_000 });
+  const { counters } = (cluster.node('n1') as Node).plain;
+  const client = cluster.connect('n1');
+  const sendAll = async (commands: readonly Word[][], to = client) => {
+    const replies = await world.settle(Promise.all(commands.map((words) => to.send(...words))));
+    return replies.map(String);
+  };
+  const countAlone = () => Object.values(counters.unbatched).reduce((sum, count) => sum + count);
+  const foreign = KEYS.filter((key) => !cluster.holders(`0/${key}`).includes('n1'));
+  const writeAndRead = async (value: string) => {
+    const commands = foreign.flatMap((key) => [
+      ['SET', key, value, 'EX', 100],
+      ['GET', key],
+    ]);
+    assert.deepEqual(await sendAll(commands), foreign.flatMap(() => ['OK', value]));
+  };
+  await world.runFor(2_000);
+  // The first requests make the node read the clocks of its peers.
+  await writeAndRead('first');
+
+  await t.test('in batches for a plain client, also with MSET, MGET and an expiry', async () => {
+    const [alone, forwarded] = [countAlone(), counters.batched.forwarded];
+    await writeAndRead('second');
+    assert.equal(counters.batched.forwarded - forwarded, 2 * foreign.length);
+    assert.match((await sendAll([['TTL', foreign[0] as string]])).join(), /^(99|100)$/);
+    assert.deepEqual(await sendAll([['MSET', ...KEYS.flatMap((key) => [key, key])]]), ['OK']);
+    await world.runFor(100);
+    assert.deepEqual(await sendAll([['MGET', ...KEYS]]), [KEYS.join()]);
+    assert.equal(countAlone(), alone);
+    assert.ok(foreign.length > 5 && counters.batched.forwarded - forwarded >= 4 * foreign.length);
+  });
+
+  await t.test('with MOVED for a client that routes by slots', async () => {
+    const routing = cluster.connect('n1');
+    await sendAll([['CLUSTER', 'SLOTS']], routing);
+    for (const reply of await sendAll(foreign.map((key) => ['GET', key]), routing)) {
+      assert.match(reply, /MOVED \d+ /);
+    }
+  });
+
+  await t.test('with single requests to peers of the previous release', async (previous) => {
+    const { supports, ask } = RemotePeers.prototype;
+    const kinds = new Set<string>();
+    previous.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Parameters<typeof supports>) {
+      return args[1] !== 'forwarded-batches' && supports.apply(this, args);
+    });
+    previous.mock.method(RemotePeers.prototype, 'ask', function (this: RemotePeers, ...args: Parameters<typeof ask>) {
+      kinds.add(args[1].request.kind);
+      ask.apply(this, args);
+    });
+    await writeAndRead('third');
+    cluster.crash('n2');
+    await world.runUntil(() => cluster.names.every((name) => !cluster.wouldAsk(name, 'n2')));
+    assert.deepEqual(await sendAll(KEYS.map((key) => ['SET', key, 'v'])), KEYS.map(() => 'OK'));
+    await world.runFor(100);
+    const expected = ['coordinate-write', 'coordinate-get', 'store-hint'];
+    const unknown = ['coordinate-many', 'read-many', 'store-hints'];
+    assert.deepEqual([...expected, ...unknown].filter((kind) => kinds.has(kind)), expected);
+  });
+});

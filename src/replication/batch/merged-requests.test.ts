@@ -1,0 +1,76 @@
+import { deepEqual, equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import { EMPTY_VECTOR as context } from '../../causality/version-vector.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../protocol/batch-items.ts';
+import type { Answer, Question } from '../protocol/cluster-view.ts';
+import type { ItemsRequest } from '../protocol/messages.ts';
+import { MergedRequests } from './merged-requests.ts';
+
+const keyspace = 0 as KeyspaceNumber;
+
+function createBatch(kind: 'store-many' | 'compare-many', keys: string, valueBytes = 0) {
+  const items = new BatchItems();
+  const key = new KeySpan();
+  for (const name of keys) {
+    key.pointAt(Buffer.from(name));
+    const at = items.begin(key, valueBytes);
+    items.end(at, at + valueBytes);
+  }
+  const answers: Answer[] = [];
+  const onAnswer = (_: number, answer: Answer) => void answers.push(answer);
+  return {
+    items,
+    request: { kind, keyspace, items: items.view() },
+    budgetMs: 9,
+    answers,
+    onAnswer,
+  };
+}
+
+/** Sends each batch to its members, and returns the requests that the peers get. */
+function mergeAll(...batches: (readonly [number[], ReturnType<typeof createBatch>])[]) {
+  const sent: { member: number; keys: string; question: Question }[] = [];
+  const requests = new MergedRequests({
+    ask([member = -1], question) {
+      const reader = new ItemReader(keyspace, (question.request as ItemsRequest).items);
+      let keys = '';
+      while (reader.next()) keys += reader.key.view();
+      sent.push({ member, keys, question });
+    },
+  });
+  requests.merge(() => {
+    for (const [members, batch] of batches) requests.ask(members, batch);
+  });
+  return sent;
+}
+
+test('each peer gets one request, and each batch its part of the reply', () => {
+  const [first, second] = [createBatch('store-many', 'ab'), createBatch('store-many', 'cde')];
+  const sent = mergeAll([[1, 2], first], [[2, 3], second]);
+  deepEqual(
+    sent.map(({ member, keys }) => `${member}:${keys}`),
+    ['1:ab', '2:abcde', '3:cde'],
+  );
+  const others = (...indexes: number[]) => indexes.map((index) => ({ index, context }));
+  sent[1]?.question.onAnswer(2, { kind: 'stored-many', others: others(4, 1, 2) });
+  deepEqual(first.answers, [{ kind: 'stored-many', others: others(1) }]);
+  deepEqual(second.answers, [{ kind: 'stored-many', others: others(2, 0) }]);
+});
+
+test('the same holds for versions that differ, and every batch learns of a lost peer', () => {
+  const [first, second] = [createBatch('compare-many', 'ab'), createBatch('compare-many', 'cd')];
+  const sent = mergeAll([[1, 2], first], [[1, 2], second]);
+  const lost = { kind: 'lost', wasSent: true } as const;
+  sent[0]?.question.onAnswer(1, { kind: 'compared-many', differing: [2] });
+  sent[1]?.question.onAnswer(2, lost);
+  deepEqual(first.answers, [{ kind: 'compared-many', differing: [] }, lost]);
+  deepEqual(second.answers, [{ kind: 'compared-many', differing: [0] }, lost]);
+});
+
+test('a full request takes no more batches', () => {
+  const batches = [...'abc'].map((key) => createBatch('store-many', key, BATCH_BYTES_MAX / 2));
+  const sent = mergeAll(...batches.map((batch): [number[], typeof batch] => [[1], batch]));
+  equal(sent.map(({ keys }) => keys).join(), 'ab,c');
+});
