@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RemotePeers } from '../../src/node/remote-peers.ts';
 import type { Node } from '../../src/node/node.ts';
+import { RemotePeers } from '../../src/node/remote-peers.ts';
 import { SimWorld } from '../sim-host.ts';
 import type { Word } from './redis-client.ts';
+import { ReplyError } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `k${i}`);
@@ -17,7 +18,7 @@ test('a node serves keys that it does not hold', async (t) => {
   const client = cluster.connect('n1');
   const sendAll = async (commands: readonly Word[][], to = client) => {
     const replies = await world.settle(Promise.all(commands.map((words) => to.send(...words))));
-    return replies.map(String);
+    return replies.map((reply) => (reply instanceof ReplyError ? reply.text : String(reply)));
   };
   const countAlone = () => Object.values(counters.unbatched).reduce((sum, count) => sum + count);
   const foreign = KEYS.filter((key) => !cluster.holders(`0/${key}`).includes('n1'));
@@ -26,7 +27,10 @@ test('a node serves keys that it does not hold', async (t) => {
       ['SET', key, value, 'EX', 100],
       ['GET', key],
     ]);
-    assert.deepEqual(await sendAll(commands), foreign.flatMap(() => ['OK', value]));
+    assert.deepEqual(
+      await sendAll(commands),
+      foreign.flatMap(() => ['OK', value]),
+    );
   };
   await world.runFor(2_000);
   // The first requests make the node read the clocks of its peers.
@@ -41,13 +45,22 @@ test('a node serves keys that it does not hold', async (t) => {
     await world.runFor(100);
     assert.deepEqual(await sendAll([['MGET', ...KEYS]]), [KEYS.join()]);
     assert.equal(countAlone(), alone);
+    const [info = ''] = await sendAll([['INFO', 'kvorum']]);
+    const batched = counters.batched.local + counters.batched.forwarded;
+    assert.ok(
+      info.includes(`batched_requests:${batched}\r\nunbatched_requests:${alone}\r\n`),
+      info,
+    );
     assert.ok(foreign.length > 5 && counters.batched.forwarded - forwarded >= 4 * foreign.length);
   });
 
   await t.test('with MOVED for a client that routes by slots', async () => {
     const routing = cluster.connect('n1');
     await sendAll([['CLUSTER', 'SLOTS']], routing);
-    for (const reply of await sendAll(foreign.map((key) => ['GET', key]), routing)) {
+    for (const reply of await sendAll(
+      foreign.map((key) => ['GET', key]),
+      routing,
+    )) {
       assert.match(reply, /MOVED \d+ /);
     }
   });
@@ -55,20 +68,34 @@ test('a node serves keys that it does not hold', async (t) => {
   await t.test('with single requests to peers of the previous release', async (previous) => {
     const { supports, ask } = RemotePeers.prototype;
     const kinds = new Set<string>();
-    previous.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Parameters<typeof supports>) {
-      return args[1] !== 'forwarded-batches' && supports.apply(this, args);
-    });
-    previous.mock.method(RemotePeers.prototype, 'ask', function (this: RemotePeers, ...args: Parameters<typeof ask>) {
-      kinds.add(args[1].request.kind);
-      ask.apply(this, args);
-    });
+    previous.mock.method(
+      RemotePeers.prototype,
+      'supports',
+      function (this: RemotePeers, ...args: Parameters<typeof supports>) {
+        return args[1] !== 'forwarded-batches' && supports.apply(this, args);
+      },
+    );
+    previous.mock.method(
+      RemotePeers.prototype,
+      'ask',
+      function (this: RemotePeers, ...args: Parameters<typeof ask>) {
+        kinds.add(args[1].request.kind);
+        ask.apply(this, args);
+      },
+    );
     await writeAndRead('third');
     cluster.crash('n2');
     await world.runUntil(() => cluster.names.every((name) => !cluster.wouldAsk(name, 'n2')));
-    assert.deepEqual(await sendAll(KEYS.map((key) => ['SET', key, 'v'])), KEYS.map(() => 'OK'));
+    assert.deepEqual(
+      await sendAll(KEYS.map((key) => ['SET', key, 'v'])),
+      KEYS.map(() => 'OK'),
+    );
     await world.runFor(100);
     const expected = ['coordinate-write', 'coordinate-get', 'store-hint'];
     const unknown = ['coordinate-many', 'read-many', 'store-hints'];
-    assert.deepEqual([...expected, ...unknown].filter((kind) => kinds.has(kind)), expected);
+    assert.deepEqual(
+      [...expected, ...unknown].filter((kind) => kinds.has(kind)),
+      expected,
+    );
   });
 });

@@ -1,22 +1,19 @@
 // Counts how the fast path handles the plain requests of this node's clients.
 
 /** Why a plain request runs alone, through the coordinator. */
-export const UNBATCHED_REASONS = [
+export type UnbatchedReason =
   /** The keyspace has a merge function, or a consistency level that batches do not support. */
-  'keyspace',
+  | 'keyspace'
   /** Admission control has no permit for it. */
-  'overload',
+  | 'overload'
   /** Too few replicas take batches, or the client must be redirected. */
-  'replicas',
+  | 'replicas'
   /** The local copy is unusual or busy, or an earlier write of the key must end first. */
-  'key',
+  | 'key'
   /** It left its batch, because the replicas differed or did not answer. */
-  'replies',
+  | 'replies'
   /** It left its batch, because the node to which it was forwarded did not execute it. */
-  'forwarding',
-] as const;
-
-export type UnbatchedReason = (typeof UNBATCHED_REASONS)[number];
+  | 'forwarding';
 
 export interface FastPathCounters {
   /** Requests that joined a batch: of this node, or one that was forwarded to a primary. */

@@ -65,7 +65,10 @@ test('results become outcomes unless they are corrected, and other bytes are ref
   const kinds = (corrected: number[]) => decode(RESULTS, corrected).map((each) => each?.kind);
   deepEqual(kinds([]), [undefined, 'missing', 'found', 'ok']);
   deepEqual(kinds([2]), [undefined, 'missing', undefined, 'ok']);
-  equal(answerOf(() => kinds([4]), ['BAD_BYTES']), undefined);
+  equal(
+    answerOf(() => kinds([4]), ['BAD_BYTES']),
+    undefined,
+  );
   const read = (bytes: Buffer) => void answerOf(() => decode(bytes), ['BAD_BYTES']);
   fc.assert(fc.property(mutants([RESULTS]), read), FUZZ);
 });

@@ -8,6 +8,7 @@ import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import type { FastPathCounters } from '../batch/fast-path-counters.ts';
 import type { Edit } from '../edit/edit.ts';
 import type { Durability } from './keyspace.ts';
 import type { ConsistencyLevel, Progress } from './quorum-requirement.ts';
@@ -182,6 +183,8 @@ export interface WriteOk {
  * (replication/batch/turn-batches.ts).
  */
 export interface PlainRequests {
+  /** Absent where nothing is counted. */
+  readonly counters?: FastPathCounters;
   /**
    * Reads a key. If this answers true, it has called one of the expect methods of `answers`, and
    * will call confirm() or correct() for that answer once, unless it is final. If it answers false,

@@ -336,7 +336,13 @@ function kvorumFields({ server, store }: Call, status: ClusterStatus): Fields {
     ['members_alive', members.filter(({ isAlive }) => isAlive).length],
     ['serving', isServing ? 1 : 0],
     ['redirects_sent', server.counters.moved],
+    ['batched_requests', sumOf(store.plain.counters?.batched)],
+    ['unbatched_requests', sumOf(store.plain.counters?.unbatched)],
   ];
+}
+
+function sumOf(counts: Readonly<Record<string, number>> = {}): number {
+  return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }
 
 /** In the format of Redis: `1.05M`. */
