@@ -279,8 +279,13 @@ const NODE_ROWS: readonly MetricRow[] = [
     ofNode((node) => node.purging.erased),
   ),
   counter(
+    'kvorum_reaping_reads_total',
+    'Keys that this node has read in search of deleted and expired keys.',
+    ofNode((node) => node.purging.keysRead),
+  ),
+  counter(
     'kvorum_floors_raised_total',
-    'Rounds of all primaries of a slot that made this node raise its watermark.',
+    'Watermarks of slots that purge rounds have raised on this node.',
     ofNode((node) => node.purging.watermarksRaised),
   ),
   gauge(
@@ -290,7 +295,7 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   gaugeByNode(
     'kvorum_reaping_waits',
-    'Those that cannot be purged because a node is away, by the node.',
+    'Those that cannot be purged because a node is away or not upgraded, by the node.',
     ({ purgeWaits }) => purgeWaits,
     (slots) => slots,
   ),
