@@ -80,6 +80,11 @@ export async function writeAndRead(node: RunningNode, set: DataSet, reads: numbe
   await runLoad(node, { count: reads, connections, depth, commandAt: read, expected: value });
 }
 
+/** What docs/running.md allows beside the constant for the connections of a data set. */
+export function connectionBytesOf({ connections, valueBytes }: DataSet): number {
+  return 4 * connections * valueBytes;
+}
+
 /**
  * Asserts that the peak of each node's resident memory is within `memoryBytes` plus the stated
  * constant. Returns the peaks as text.
@@ -88,6 +93,6 @@ export function checkPeaks(nodes: readonly RunningNode[], memoryBytes: number): 
   const peaks = nodes.map(({ pid }) => processMemory(pid)?.peakBytes ?? Number.NaN);
   const text = `peaks of ${peaks.map((bytes) => Math.round(bytes / MIB)).join(', ')} MiB`;
   const bound = memoryBytes + PROCESS_BYTES;
-  ok(Math.max(...peaks) <= bound, `${text}, but the bound is ${bound / MIB} MiB`);
+  ok(Math.max(...peaks) <= bound, `${text}, but the bound is ${Math.round(bound / MIB)} MiB`);
   return text;
 }

@@ -3,11 +3,12 @@
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { type RunningNode, startCluster } from './cluster-fixture.ts';
-import { checkPeaks, MIB, writeAndRead } from './memory-load.ts';
+import { checkPeaks, connectionBytesOf, MIB, writeAndRead } from './memory-load.ts';
 import { metricsOf } from './node-metrics.ts';
 import { requires } from './tools.ts';
 
 const MEMORY_MIB = 48;
+const DEEP_PIPELINES = { keys: 200, valueBytes: 250_000, connections: 32, depth: 64 };
 
 test('resident memory stays within --memory plus the constant', requires('linux'), async (t) => {
   const cluster = await startCluster({
@@ -18,8 +19,8 @@ test('resident memory stays within --memory plus the constant', requires('linux'
   const node = cluster.nodes[0] as RunningNode;
   await writeAndRead(node, { keys: 40_000, valueBytes: 1_000, connections: 8, depth: 256 }, 10_000);
   await writeAndRead(node, { keys: 100, valueBytes: 1_000_000, connections: 2, depth: 4 }, 0);
-  await writeAndRead(node, { keys: 200, valueBytes: 250_000, connections: 32, depth: 64 }, 2_048);
-  t.diagnostic(checkPeaks(cluster.nodes, MEMORY_MIB * MIB));
+  await writeAndRead(node, DEEP_PIPELINES, 2_048);
+  t.diagnostic(checkPeaks(cluster.nodes, MEMORY_MIB * MIB + connectionBytesOf(DEEP_PIPELINES)));
 
   const metrics = await metricsOf(node);
   const parts = ['memtables', 'tables', 'block-cache'].map((part) =>

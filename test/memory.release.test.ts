@@ -3,9 +3,10 @@
 
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
+import { QUEUED_BYTES_MAX } from '../src/host/outgoing-connection.ts';
 import { type RunningNode, startCluster } from './cluster-fixture.ts';
 import { hintsOn } from './hints.ts';
-import { checkPeaks, MIB, runLoad, writeAndRead } from './memory-load.ts';
+import { checkPeaks, connectionBytesOf, MIB, runLoad, writeAndRead } from './memory-load.ts';
 import { metricsOf } from './node-metrics.ts';
 import { requires } from './tools.ts';
 import { until } from './until.ts';
@@ -32,8 +33,10 @@ for (const memoryMib of [32, 512]) {
     const flags = ['--memory', `${memoryMib}mb`];
     const cluster = await startCluster({ nodes: 3, flags, owner: t });
     const [first, second, third] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
+    // The peak never falls, so an allowance stays for all later checks.
+    let allowedBytes = memoryMib * MIB;
     const check = (after: string) =>
-      t.diagnostic(`${after}: ${checkPeaks(cluster.nodes, memoryMib * MIB)}`);
+      t.diagnostic(`${after}: ${checkPeaks(cluster.nodes, allowedBytes)}`);
 
     await writeAndRead(first, SMALL_KEYS, 500_000);
     check('small keys');
@@ -41,11 +44,13 @@ for (const memoryMib of [32, 512]) {
     check('expiries and deletes');
     for (const set of LARGER_VALUES) {
       await writeAndRead(first, set, 2 * set.keys);
+      allowedBytes = memoryMib * MIB + connectionBytesOf(set);
       check(`values of ${set.valueBytes} bytes`);
     }
 
     process.kill(third.pid as number, 'SIGSTOP');
     await writeAndRead(first, { keys: 4_000, valueBytes: 50_000, connections: 32, depth: 4 }, 0);
+    allowedBytes += QUEUED_BYTES_MAX;
     check('a peer that does not read');
     await cluster.kill(2);
     await writeAndRead(first, { ...SMALL_KEYS, keys: 200_000, valueBytes: 200 }, 0);
