@@ -213,6 +213,15 @@ test('a cancelled compaction leaves nothing behind', () =>
     deepEqual(await disk.list(), before);
   }));
 
+test('entries that a mask replaces are left out, and so is everything of the mask', () =>
+  onDisk(async ({ disk }) => {
+    const [first, , ...masks] = (await fill(disk)) as [TableInfo, ...TableInfo[]];
+    const outputs = [{ from: first.firstKey, level: 20, isBottom: false }];
+    const job = { ...jobOf([first]), masks, outputs };
+    const result = (await runCompaction(disk, job, FREE)) as CompactionDone;
+    equal(await generations(disk, result.tables), NEWEST.slice(0, 1000).replaceAll(/[23]/g, ''));
+  }));
+
 test('rot in an input is CORRUPTION, and leaves nothing behind', async () => {
   const world = new SimWorld(1);
   const machine = world.node('n1');

@@ -22,8 +22,6 @@
 //   footer      length of the blocks u64 · filter u32 · index u32 · properties u32 ·
 //               table number u32 · format u32 · crc32 u32 · magic u32                  36 bytes
 //
-// Format 3 has no sample, and no expiry in its pointers.
-//
 // Every later format must keep the length of the footer and the meaning of its last 16 bytes, so
 // that a damaged format number is not mistaken for a newer format. The checksum of the footer
 // covers the 28 bytes before it.
@@ -49,6 +47,7 @@ import { openPiece } from './piece.ts';
 import { decodeSample } from './table-sample.ts';
 
 export const TABLE_FORMAT = 4;
+/** It has no sample, and no expiry in its pointers. */
 const UNSAMPLED_FORMAT = 3;
 export const FOOTER_BYTES = 36;
 /** "KVTB". */

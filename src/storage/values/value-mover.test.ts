@@ -1,11 +1,12 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { ExpiryStripper } from '../expiry-filter.ts';
 import { entry, pointerEntry } from '../sstable/test-table.ts';
 import type { TableEntry } from '../table-entry.ts';
 import { TestValues } from './test-values.ts';
 import { openValueFile, valuesName } from './value-file.ts';
 import { ValueMover } from './value-mover.ts';
-import { decodePointer, type ValuePointer } from './value-pointer.ts';
+import { decodePointer, expiryOfPointer, type ValuePointer } from './value-pointer.ts';
 
 const VALUES = ['one', 'two', 'three', 'four'].map((text) => Buffer.from(text.repeat(100)));
 
@@ -109,4 +110,22 @@ test('what was moved can be taken back, whether it was finished or not', async (
       deepEqual(await tests.disk.list(), before);
     });
   }
+});
+
+test('a pointer of format 3 is examined once, and then has the expiry of its value', async () => {
+  const tests = new TestValues();
+  await tests.run(async () => {
+    const { others } = await scene(tests);
+    const expiryOf = (_: unknown, value: Buffer) => (value.equals(VALUES[0]!) ? 10 : 30);
+    const stripper = new ExpiryStripper({ expiryOf, strip: () => Buffer.from('stub') }, 20);
+    const moves = { from: [], numbersFrom: 10, numbersCount: 1, fileBytesMax: 1e9 };
+    const mover = new ValueMover(tests.disk, { ...moves, largeValueBytes: 100 }, stripper);
+    const [dead, alive] = others.map((each) => ({ ...each, value: each.value.subarray(0, -1) }));
+    ok(dead && alive && mover.concerns(dead) && mover.concerns(alive));
+    equal(String((await mover.move(dead)).value), 'stub');
+    const examined = await mover.move(alive);
+    deepEqual(decodePointer(examined.value), decodePointer(alive.value));
+    deepEqual([expiryOfPointer(examined.value), mover.concerns(examined)], [30, false]);
+    deepEqual((await mover.finish()).files, []);
+  });
 });

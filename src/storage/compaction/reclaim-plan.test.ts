@@ -1,0 +1,49 @@
+import { deepEqual, equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { TableInfo } from '../table-entry.ts';
+import { keyAt } from './key-region.ts';
+import { type DeadBytes, newerOver, planReclaim } from './reclaim-plan.ts';
+
+const OPTIONS = { tableBytesTarget: 6_400 };
+
+/** Tables with greater numbers have newer writes. */
+function tableOf(number: number, level: number, rest: Partial<TableInfo> = {}): TableInfo {
+  return {
+    ...{ number, level, bytes: 6_000, entries: 60, removals: 0, values: [], droppedUpTo: 0 },
+    ...{ firstKey: keyAt(0), lastKey: keyAt(99), sequenceMin: number, sequenceMax: number },
+    ...rest,
+  };
+}
+
+function planFor(sound: TableInfo[], first: Partial<DeadBytes>, isIdle = false) {
+  const dead = new Map([[1, { expired: 0, obsolete: 0, ...first }]]);
+  return planReclaim({ sound, dead, isIdle }, OPTIONS);
+}
+
+test('a table is rewritten when that frees enough for what it writes', () => {
+  const isDue = (table: TableInfo, expired: number, isIdle = false) => {
+    return planFor([table], { expired }, isIdle) !== undefined;
+  };
+  const plain = tableOf(1, 20);
+  deepEqual([isDue(plain, 2_399), isDue(plain, 2_400)], [false, true]);
+  deepEqual([isDue(plain, 999, true), isDue(plain, 1_000, true)], [false, true]);
+  // Large values are not rewritten with their table, but a step must free a minimum.
+  const pointers = tableOf(1, 20, { bytes: 60, values: [{ file: 9, values: 60, bytes: 60_000 }] });
+  deepEqual([isDue(pointers, 99), isDue(pointers, 100)], [false, true]);
+});
+
+test('newer tables are read only for obsolete entries, and only if that pays', () => {
+  const [old, tombstones] = [tableOf(1, 20), tableOf(2, 0, { bytes: 300 })];
+  const plan = planFor([old, tombstones], { obsolete: 5_000 });
+  deepEqual([plan?.inputs, plan?.masks, plan?.outputs[0]?.level], [[old], [tombstones], 20]);
+  const large = tableOf(2, 0, { bytes: 60_000 });
+  equal(planFor([old, large], { obsolete: 5_000 }), undefined);
+  deepEqual(planFor([old, large], { expired: 5_000, obsolete: 100 })?.masks, []);
+});
+
+test('the masks of a table are the newer tables that overlap it', () => {
+  const beside = tableOf(3, 19, { firstKey: keyAt(100), lastKey: keyAt(199) });
+  const sound = [tableOf(1, 20), tableOf(2, 19), beside, tableOf(4, 0), tableOf(5, 0)];
+  const masks = sound.map((table) => newerOver(table, sound).map(({ number }) => number));
+  deepEqual(masks, [[2, 4, 5], [4, 5], [], [5], []]);
+});
