@@ -10,6 +10,7 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { seedsFrom } from '../../src/base/test-repeats.ts';
+import { DEFAULT_RESP_LIMITS } from '../../src/server/resp/limits.ts';
 import { TINY_STORAGE } from '../cluster.ts';
 import type { RedisClient } from './redis-client.ts';
 import { CacheStory, KEY_BYTES, keysNamed, VALUE } from './test-cache-story.ts';
@@ -118,4 +119,42 @@ test('six nodes keep their limit while a node is down and slots move', async () 
     await world.runUntil(() => cluster.topology.placement.moving === undefined);
     await oracle.check('moved');
   }
+});
+
+test('a long pipeline of large values is not refused, and overshoots within its bound', async () => {
+  const story = await CacheStory.begin();
+  const limit = 2 * 1024 * 1024;
+  await story.configure('n1', 'maxmemory', limit, 'maxmemory-policy', 'allkeys-lru');
+  const value = 'v'.repeat(15_000);
+  const client = story.cluster.connect('n2');
+  const keys = keysNamed('k', 600);
+  let peakBytes = 0;
+  let replies: unknown[] | undefined;
+  const commands = keys.map((key) => ['SET', key, value]);
+  commands.push(['STRLEN', keys.at(-1) as string]);
+  Promise.all(commands.map((words) => client.send(...words))).then((all) => {
+    replies = all;
+  });
+  await story.world.runUntil(() => {
+    peakBytes = Math.max(peakBytes, story.cluster.node('n2')?.limits.statuses()[0].usedBytes ?? 0);
+    return replies !== undefined;
+  });
+  deepEqual(replies, [...Array(keys.length).fill('OK'), value.length]);
+  const boundBytes = limit + 1024 * 1024 + DEFAULT_RESP_LIMITS.inFlightMax * (value.length + 37);
+  ok(peakBytes > limit && peakBytes <= boundBytes, `${peakBytes} bytes`);
+});
+
+test('a slot that is too large for a key list loses its oldest keys', async () => {
+  const story = await CacheStory.begin();
+  const keys = keysNamed('{tag}'.padEnd(200, '.'), 600);
+  for (let from = 0; from < keys.length; from += 100) {
+    await story.write('n1', keys.slice(from, from + 100));
+    await story.world.runFor(10);
+  }
+  const keyBytes = KEY_BYTES + 199;
+  await story.configure('n1', 'maxmemory', 505 * keyBytes, 'maxmemory-policy', 'allkeys-lru');
+  await story.world.runFor(1_000);
+  const present = await story.present(keys);
+  ok(present.length >= 495 && present.length <= 505, `${present.length} keys`);
+  ok(keys.slice(200).every((key) => present.includes(key)));
 });
