@@ -58,7 +58,10 @@ export class CopyChecks {
     return batch.add(key, this.#copies, peeked === 'found');
   }
 
-  /** One of the other primaries, if this node is one of them and all are near. */
+  /**
+   * One of the other primaries, if this node is one of them and all are near. If all are late, as
+   * under overload, one of them is asked all the same: single reads would add to their load.
+   */
   #otherOf(primaries: readonly MemberIndex[]): MemberIndex | undefined {
     const { context, reader } = this.#parts;
     const { clock, peers, view } = context;
@@ -67,13 +70,16 @@ export class CopyChecks {
     if (self < 0 || !areLocal(view, primaries)) return undefined;
     const nowMs = clock.monotonicMs();
     const rotation = reader.nextRotation();
+    let late: MemberIndex | undefined;
     for (let i = 0; i < count - 1; i++) {
       const place = (self + 1 + ((rotation + i) % (count - 1))) % count;
       const member = primaries[place] as MemberIndex;
       const isThere = view.isAlive(member) && peers.supports(member, 'batches');
-      if (isThere && !reader.hedger.isLate(member, nowMs)) return member;
+      if (!isThere) continue;
+      if (!reader.hedger.isLate(member, nowMs)) return member;
+      late ??= member;
     }
-    return undefined;
+    return late;
   }
 }
 
