@@ -227,7 +227,7 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
   });
 });
 
-test('a node without a copy reads what a quorum has durably, and repairs what differs', async (t) => {
+test('a node without a copy reads what a quorum has durably', async (t) => {
   const rig = await Rig.start(6);
   const { cluster, n1, world } = rig;
   const { key, coordinator: first } = await rig.findForwarded();
@@ -276,21 +276,24 @@ test('a node without a copy reads what a quorum has durably, and repairs what di
     await world.runFor(5_000);
   });
 
-  await t.test('not the absence on replicas that have lost their disks', async () => {
-    const [kept, ...wiped] = rig.holdersOf(key).toReversed() as [string, ...string[]];
-    for (const name of wiped) {
-      cluster.crash(name);
-      world.node(name).wipeDisk();
-      world.network.setLink(kept, name, { delayMsMin: 150 });
-    }
-    world.network.setLink(kept, 'n1', { delayMsMin: 150 });
-    await world.settle(Promise.all(wiped.map((name) => cluster.start(name))));
-    await world.runUntil(() => wiped.every((name) => cluster.wouldAsk('n1', name)));
-    let reads = 0;
-    while (!cluster.isRebuilt() && reads++ < 10) {
-      assert.match(resultOf(await get()), /^(third|no-answer)$/);
-    }
-    assert.ok(reads > 0);
+  await t.test('not the absence on a replica that has lost its disk', async () => {
+    const [writer, wiped] = others as [string, string];
+    const fresh = `{${key}}fresh`;
+    const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+    world.network.setLink(writer, first, { delayMsMin: 600_000 });
+    const writing = cluster
+      .node(writer)
+      ?.write({ keyspace: LATEST, key: Buffer.from(fresh), change });
+    assert.equal((await world.settle(writing))?.kind, 'ok');
+    for (const name of others) cluster.crash(name);
+    world.node(wiped).wipeDisk();
+    await world.settle(cluster.start(wiped));
+    await world.runUntil(() => cluster.wouldAsk('n1', wiped) && !cluster.wouldAsk('n1', writer));
+    await rig.warmUp();
+    const pipeline = new PlainPipeline(n1);
+    assert.ok(pipeline.get(LATEST, fresh));
+    await world.settle(pipeline.done());
+    assert.deepEqual(pipeline.answers.map(resultOf), ['no-answer']);
   });
 });
 

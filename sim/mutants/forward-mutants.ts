@@ -29,8 +29,8 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a direct read does not compare the versions of its replicas',
     file: `${BATCH}/direct-reads.ts`,
-    text: 'if (!read.add(this.#options.member, entry)) continue;',
-    becomes: 'if (!read.add(this.#options.member, entry)) read.missing -= 1;',
+    text: '    if (bytes !== undefined) {\n',
+    becomes: '    if (bytes !== undefined && from < 0) {\n',
     nodes: 6,
   },
   {

@@ -1,0 +1,40 @@
+import { deepEqual, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Slot } from '../../base/ids.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { BatchItems } from '../protocol/batch-items.ts';
+import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
+import { addReadItem, EntryReader } from '../protocol/read-items.ts';
+import { testContext } from '../test-context.ts';
+import { answerReads } from './read-responder.ts';
+
+const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];
+
+test('only a primary with a complete slot reports that a key is absent', async () => {
+  const context = testContext({
+    view: {
+      self: 0,
+      keyspace: () => DEFAULT_KEYSPACE,
+      primaries: (_, slot) => (slot === GIVEN_UP ? [1, 2, 3] : [0, 1, 2]),
+    },
+    engine: { peek: () => 'absent' },
+    rebuild: { isRebuilding: ({ slot }) => slot === REBUILDING },
+    watermarks: { objectAt: () => EMPTY_OBJECT },
+    replica: { whenKept: () => undefined },
+  });
+  const [items, key] = [new BatchItems(), new KeySpan()];
+  for (const slot of [REBUILDING, HELD, GIVEN_UP]) {
+    key.slot = slot;
+    addReadItem(items, key, true);
+  }
+  const reply = await answerReads(context, {
+    keyspace: DEFAULT_KEYSPACE.number,
+    items: items.view(),
+  });
+  ok(reply.kind === 'read-copies');
+  const entries = new EntryReader(reply.entries);
+  const answered: number[] = [];
+  while (entries.next()) answered.push(entries.index);
+  deepEqual(answered, [1]);
+});
