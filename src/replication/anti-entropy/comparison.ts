@@ -41,7 +41,7 @@ import {
   SLOTS_TOGETHER,
   SlotRepair,
 } from './slot-repair.ts';
-import { SnapshotComparison } from './snapshot-comparison.ts';
+import { LARGE_SLOT_KEYS, SnapshotComparison } from './snapshot-comparison.ts';
 
 export interface ComparisonCounters extends ExchangeCounters {
   readonly exchanges: number;
@@ -93,9 +93,6 @@ const GROUPS_AT_ONCE = 4;
  * millisecond or two, and requests wait meanwhile.
  */
 const SLOTS_ASKED_MAX = 1_024;
-
-/** Reading a slot with more keys costs more than a comparison of snapshots. */
-const LARGE_SLOT_KEYS = 1_000;
 
 /** The slots that differ, each with its two digests in the form `ours theirs`. */
 type Differing = ReadonlyMap<Slot, string>;

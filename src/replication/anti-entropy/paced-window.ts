@@ -6,6 +6,8 @@
 export interface WindowSizes {
   readonly atStart: number;
   readonly max: number;
+  /** 1 by default. */
+  readonly min?: number;
 }
 
 /** For tasks that concern one key. */
@@ -13,13 +15,15 @@ const SIZES: WindowSizes = { atStart: 4, max: 64 };
 
 export class PacedWindow {
   readonly #max: number;
+  readonly #min: number;
   #size: number;
   #inFlight = 0;
   #isClosed = false;
   /** Wake up the callers of begin() and drained() when a task has ended. */
   readonly #waiting: (() => void)[] = [];
 
-  constructor({ atStart, max } = SIZES) {
+  constructor({ atStart, max, min = 1 } = SIZES) {
+    this.#min = min;
     this.#size = atStart;
     this.#max = max;
   }
@@ -47,7 +51,9 @@ export class PacedWindow {
 
   /** Resizes the window after a task; `isFast` is false if it was slow or failed. */
   adapt(isFast: boolean): void {
-    this.#size = isFast ? Math.min(this.#max, this.#size + 1) : Math.max(1, this.#size >>> 1);
+    this.#size = isFast
+      ? Math.min(this.#max, this.#size + 1)
+      : Math.max(this.#min, this.#size >>> 1);
   }
 
   /** Releases all waiting callers. No further task is started. */

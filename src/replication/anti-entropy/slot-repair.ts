@@ -26,7 +26,7 @@ import {
   type KeyDifference,
   slotKeys,
 } from './key-fingerprints.ts';
-import type { PacedWindow } from './paced-window.ts';
+import { PacedWindow } from './paced-window.ts';
 
 /** A hash range of a slot that is still to be compared. */
 interface Part extends HashRange {
@@ -66,6 +66,12 @@ const KEYS_WITHOUT_BUCKETS_MAX = 256;
  * If more buckets differ, the whole slot is compared: each bucket on its own reads the slot again.
  */
 const BUCKETS_APART_MAX = 4;
+
+/**
+ * For keys that were in flight during a comparison. The slower the links are, the more of them
+ * there are, so their window must not shrink to a single key.
+ */
+const IN_FLIGHT_WINDOW = { atStart: 256, min: 128, max: 256 };
 
 const ALL_HASHES: HashRange = { fromHash: 0, toHash: 2 ** 32 - 1 };
 
@@ -114,11 +120,14 @@ export class SlotRepair {
     keys: readonly SlotKey[],
   ): Promise<ReadonlyMap<Slot, Exchanged>> {
     const exchanged = new Map(keys.map(({ slot }) => [slot, nothingYet()]));
+    const window = new PacedWindow(IN_FLIGHT_WINDOW);
+    const exchange = new ObjectExchange(this.#context, window);
     for (const { slot, key } of keys) {
+      if (this.#window.isClosed) break;
       const difference = { keyspace: keyspace.number, slot, key, weLack: false, theyLack: true };
-      await this.#exchange.begin(member, keyspace, difference, exchanged.get(slot) as Exchanged);
+      await exchange.begin(member, keyspace, difference, exchanged.get(slot) as Exchanged);
     }
-    await this.#window.drained();
+    await window.drained();
     return this.#window.isClosed ? new Map() : exchanged;
   }
 

@@ -30,6 +30,9 @@ export interface SnapshotDependencies {
 
 /** The pauses before the attempts at step 2, in which writes in flight arrive. */
 const PAUSES_MS = [2, 20, 150];
+/** A slot with more keys is worth a longer wait for a replica that lags, which saves a scan. */
+export const LARGE_SLOT_KEYS = 1_000;
+const LARGE_SLOT_PAUSE_MS = 800;
 
 /** The digest of a slot on each replica, in the order of the members. */
 type Digests = bigint[];
@@ -55,7 +58,7 @@ export class SnapshotComparison {
   /** Returns the slots on which the replicas agree. Never rejects. */
   async run(slots: readonly Slot[]): Promise<Set<Slot>> {
     if (slots.length === 0 || this.#others.length === 0) return new Set(slots);
-    const { clock } = this.#dependencies.context;
+    const { clock, engine } = this.#dependencies.context;
     const equal = new Set<Slot>();
     const at = { keyspace: this.#keyspace.number, token: this.#token };
     const lists = await this.#digests({ ...at, kind: 'snapshot-digests', slots }, slots.length);
@@ -67,8 +70,10 @@ export class SnapshotComparison {
     }
     const uneven: SlotKey[] = [];
     const excluded = new Set<string>();
-    for (const pauseMs of PAUSES_MS) {
+    const isLarge = (slot: Slot) => engine.countOf(at.keyspace, slot) > LARGE_SLOT_KEYS;
+    for (const pauseMs of [...PAUSES_MS, LARGE_SLOT_PAUSE_MS]) {
       if (differing.size === 0) break;
+      if (pauseMs === LARGE_SLOT_PAUSE_MS && ![...differing.keys()].some(isLarge)) break;
       await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
       const keys = await this.#excludeChanges(differing, excluded);
       if (keys === undefined) break;

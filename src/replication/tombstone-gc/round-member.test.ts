@@ -64,7 +64,7 @@ test('a slot is in one round at a time, and a round that stalls loses it', async
   const { context, open, raise, world } = await startMember();
   const stalled = await open();
   deepEqual((await open({ leader: 2 })).slots, []);
-  await world.runFor(context.requestMs + 1);
+  await world.runFor(5 * context.requestMs + 1);
   const next = await open({ leader: 2 });
   deepEqual(await raise(stalled), []);
   deepEqual(await raise(next), SLOTS);

@@ -43,6 +43,9 @@ interface OpenRound {
   readonly untilMs: number;
 }
 
+/** How long a round keeps its slots from other leaders, as a multiple of the request timeout. */
+const ROUND_REQUESTS = 5;
+
 export class RoundMember {
   readonly counters: PurgeCounters = { watermarksRaised: 0, erased: 0, keysRead: 0 };
   readonly sweeps: SweepPace;
@@ -86,7 +89,13 @@ export class RoundMember {
     if (view.epoch !== request.epoch) return refused('it routes by another topology');
     const nowMs = clock.monotonicMs();
     const slots = this.#available(request, own, nowMs);
-    const round = { token: random.u32(), leader, slots, last, untilMs: nowMs + requestMs };
+    const round = {
+      token: random.u32(),
+      leader,
+      slots,
+      last,
+      untilMs: nowMs + ROUND_REQUESTS * requestMs,
+    };
     this.#enter(round);
     const erasableMs = view.erasableMs();
     const unindexed: Slot[] = [];
@@ -138,6 +147,11 @@ export class RoundMember {
   /** Whether the last round of the slot is still at work on this node. */
   isBusy(at: SlotAt): boolean {
     return this.#busy.has(numberOf(at));
+  }
+
+  /** Whether the slot is in a round that has not stalled. A new round would only end that round. */
+  isInRound(at: SlotAt, nowMs: number): boolean {
+    return (this.#rounds.get(numberOf(at))?.untilMs ?? 0) > nowMs;
   }
 
   /** Resolves when this node has erased what the last rounds of these slots allowed. */

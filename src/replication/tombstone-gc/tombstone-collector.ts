@@ -269,6 +269,7 @@ export class TombstoneCollector {
     if (rests < 1) return 1 - rests;
     const keyspace = deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
     if (keyspace === undefined || this.#options.member.isBusy(slot)) return RETRY_RESTS;
+    if (this.#options.member.isInRound(slot, nowMs)) return RETRY_RESTS;
     // A fallback removes its copies when their owners have them, so it purges nothing.
     if (!view.holders(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
     const primaries = view.primaries(keyspace, slot.slot);
