@@ -223,7 +223,12 @@ export class SlotCopier {
         order.lastSlot = reader.key.slot;
         const sequence = this.#copies.merge(reader.key, reader.value);
         if (sequence > 0) last = sequence;
-        else unusual.push(this.#merge(reader));
+        else {
+          const merging = this.#merge(reader);
+          // It is awaited in a later tick. Until then a refusal must not count as unhandled.
+          merging.catch(() => undefined);
+          unusual.push(merging);
+        }
         const isFull = unusual.length >= SCAN_ENTRIES;
         if (isFull) await Promise.all(unusual.splice(0));
         if (!isFull && clock.monotonicMs() - steppedMs < STEP_MS) continue;
