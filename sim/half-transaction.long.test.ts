@@ -105,7 +105,8 @@ async function interrupted(
 
   let isHalf = false;
   world.network.onFrame = (from, _, frame) => {
-    if (from !== leader || !frame.includes('new ')) return;
+    // The intent has the values too, and may be handed over first.
+    if (from !== leader || !frame.includes('new ') || frame.includes(INTENT_KEY)) return;
     const isLost = { lossChance: 1 };
     if (isHalf) for (const to of cluster.names) world.network.setLink(from, to, isLost);
     isHalf = true;
