@@ -132,7 +132,8 @@ function tableAfter(before: Sibling | undefined, write: CountedWrite): Counter |
   const { baseTime, expiryTime } = old;
   if (expired !== undefined) {
     // The value was gone when it expired. Nobody can say so in time, so the next write does.
-    const goneTime = Math.max(baseTime, Math.min(expired, time));
+    // A stub has lost the time of its expiry, and its end must still be ordered after its base.
+    const goneTime = Math.max(baseTime + 1, Math.min(expired, time));
     const shares = withAdded(old.shares.map(asSeen), { ...write, effect }, NO_ORIGIN);
     return { baseTime: goneTime, hasBase: false, expiryTime: time, shares };
   }
@@ -282,7 +283,8 @@ function partsOf(own: StoredObject, other: StoredObject): Parts[] {
       ...counterOrderOf(sibling),
       ...(isErased && { baseNode: NO_NODE }),
       expiryTime: counter?.expiryTime ?? time,
-      expiresAt,
+      // siblingOf() has overwritten the expiry of this counter, which must not end a later base.
+      expiresAt: counter !== undefined && isStub(sibling) ? 0 : expiresAt,
       shares,
     };
     return [parts];
