@@ -1,9 +1,9 @@
 // All mutants, by the part of the product that they change.
 
 import { BATCH_MUTANTS } from './batch-mutants.ts';
-import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
+import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { LINEAR_MUTANTS } from './linear-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';

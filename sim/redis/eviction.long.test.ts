@@ -121,7 +121,7 @@ test('six nodes keep their limit while a node is down and slots move', async () 
   }
 });
 
-test('a long pipeline of large values is not refused, and overshoots within its bound', async () => {
+test('a long pipeline of large values is accepted, and overshoots within its bound', async () => {
   const story = await CacheStory.begin();
   const limit = 2 * 1024 * 1024;
   await story.configure('n1', 'maxmemory', limit, 'maxmemory-policy', 'allkeys-lru');

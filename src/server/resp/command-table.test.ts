@@ -42,6 +42,11 @@ function parsed(bytes: Buffer): unknown {
   return read();
 }
 
+/** The notes of key specifications are in our own words, so only their presence is compared. */
+function withoutNoteText(spec: readonly unknown[]): unknown[] {
+  return spec.map((item, index) => (spec[index - 1] === 'notes' ? 'text' : item));
+}
+
 /** Flags, categories, tips and subcommands are sets; subcommands are compared one by one. */
 function asSets(info: unknown): unknown {
   const [name, arity, flags, first, last, step, categories, tips, keySpecs] = info as unknown[];
@@ -55,7 +60,7 @@ function asSets(info: unknown): unknown {
     step,
     sorted(categories),
     sorted(tips),
-    keySpecs,
+    (keySpecs as unknown[][]).map(withoutNoteText),
   ];
 }
 
