@@ -110,9 +110,10 @@ async function unservedOf(parts: LivenessParts, asks: readonly string[]): Promis
   const clients = [new SimClient(world, cluster, history, work)];
   const pipelines = hasPipelines ? [new PipelineClient(world, cluster, history, work)] : [];
   await world.settle(Promise.all([...clients, ...pipelines].map((client) => client.run())));
-  // A delete may find nothing.
-  const unserved = history.writes.slice(writes).filter(({ outcome, value }) => {
-    return value === undefined ? outcome === 'unknown' : outcome !== 'ok';
+  // A delete that finds nothing is served, although the history cannot tell whether it has written
+  // a tombstone. Only a request with a definite reply has an end.
+  const unserved = history.writes.slice(writes).filter(({ endMs, outcome, value }) => {
+    return value === undefined ? !Number.isFinite(endMs) : outcome !== 'ok';
   });
   const unservedInLine = await world.settle(linear.unserved(LINEAR_REQUESTS, asks));
   return unserved.length + history.readsFailed - failed + unservedInLine;
