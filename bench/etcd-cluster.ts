@@ -9,8 +9,8 @@ import { type ClientHttp2Session, connect, constants } from 'node:http2';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { PEER_OFFSET } from '../src/cli/config/member-list.ts';
-import { freePorts } from '../test/free-ports.ts';
+import { PEER_OFFSET } from '../src/config/member-list.ts';
+import { freePorts } from '../test/support/free-ports.ts';
 
 /** The operations that both etcd and Kvorum offer. The methods reject if the request fails. */
 export interface KeyClient {

@@ -5,7 +5,7 @@
 
 import { connect } from '../src/client/kvorum-client.ts';
 import { ReplyError } from '../src/client/reply-parser.ts';
-import { startCluster } from '../test/cluster-fixture.ts';
+import { startCluster } from '../test/support/cluster-fixture.ts';
 import { fixed, table } from './cluster/markdown.ts';
 import { EtcdCluster, etcdVersion, type KeyClient } from './etcd-cluster.ts';
 import { runTimed } from './figures-page.ts';

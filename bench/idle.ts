@@ -3,8 +3,8 @@
 //
 //   npm run bench -- idle [--seconds 60] [--write]
 
-import { showProgress } from '../bin/progress.js';
-import { startCluster } from '../test/cluster-fixture.ts';
+import { showProgress } from '../scripts/progress.js';
+import { startCluster } from '../test/support/cluster-fixture.ts';
 import { runTimed } from './figures-page.ts';
 import { processorMs } from './load/processor-time.ts';
 

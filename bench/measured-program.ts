@@ -29,7 +29,9 @@ if (index >= 0) {
   // machine.ts names this program instead of the commit of the checkout.
   process.env.KVORUM_BENCH_PROGRAM = resolve(path);
 } else if (process.env.TESTED_PROGRAM === undefined && !args.includes('--help')) {
-  execFileSync(process.execPath, [join(ROOT, 'bin/build.js'), BUILD], { stdio: ['ignore', 2, 2] });
+  execFileSync(process.execPath, [join(ROOT, 'scripts/build.js'), BUILD], {
+    stdio: ['ignore', 2, 2],
+  });
   process.env.TESTED_PROGRAM = join(BUILD, 'kvorum.js');
 }
 

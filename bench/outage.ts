@@ -9,9 +9,13 @@
 // in sync. The load is an open loop, and shares the cores with the nodes.
 
 import { parseArgs } from 'node:util';
-import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
-import { metricsOf } from '../test/node-metrics.ts';
-import { until } from '../test/until.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  startCluster,
+} from '../test/support/cluster-fixture.ts';
+import { metricsOf } from '../test/support/node-metrics.ts';
+import { until } from '../test/support/until.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';

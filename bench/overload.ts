@@ -16,8 +16,12 @@
 import { spawnSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
-import { type NodeSite, type RunningCluster, startCluster } from '../test/cluster-fixture.ts';
-import { metricsOf } from '../test/node-metrics.ts';
+import {
+  type NodeSite,
+  type RunningCluster,
+  startCluster,
+} from '../test/support/cluster-fixture.ts';
+import { metricsOf } from '../test/support/node-metrics.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
 import type { LoadFigures } from './load/load-figures.ts';

@@ -9,10 +9,14 @@
 
 import { rm } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
-import { BulkKeys } from '../test/bulk-keys.ts';
-import { BulkLoad } from '../test/bulk-load.ts';
-import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
-import { metricsOf } from '../test/node-metrics.ts';
+import { BulkKeys } from '../test/support/bulk-keys.ts';
+import { BulkLoad } from '../test/support/bulk-load.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  startCluster,
+} from '../test/support/cluster-fixture.ts';
+import { metricsOf } from '../test/support/node-metrics.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';

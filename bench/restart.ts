@@ -11,13 +11,13 @@
 // commands; it has no equivalent of tables.
 
 import { parseArgs } from 'node:util';
-import { showProgress } from '../bin/progress.js';
-import { byteSize } from '../src/cli/config/node-setting.ts';
-import { BatchConnection } from '../test/batch-connection.ts';
-import { BulkKeys } from '../test/bulk-keys.ts';
-import { BulkLoad } from '../test/bulk-load.ts';
-import { type RunningNode, startCluster } from '../test/cluster-fixture.ts';
-import { metricsOf } from '../test/node-metrics.ts';
+import { showProgress } from '../scripts/progress.js';
+import { byteSize } from '../src/config/node-setting.ts';
+import { BatchConnection } from '../test/support/batch-connection.ts';
+import { BulkKeys } from '../test/support/bulk-keys.ts';
+import { BulkLoad } from '../test/support/bulk-load.ts';
+import { type RunningNode, startCluster } from '../test/support/cluster-fixture.ts';
+import { metricsOf } from '../test/support/node-metrics.ts';
 import { measureDisk } from './disk-usage.ts';
 import { FiguresPage } from './figures-page.ts';
 import { median } from './median.ts';

@@ -11,9 +11,13 @@
 
 import { parseArgs } from 'node:util';
 import type { ClusterStatus, ScaleReport, TopologyReport } from '../src/node/store.ts';
-import { BulkKeys } from '../test/bulk-keys.ts';
-import { BulkLoad } from '../test/bulk-load.ts';
-import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
+import { BulkKeys } from '../test/support/bulk-keys.ts';
+import { BulkLoad } from '../test/support/bulk-load.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  startCluster,
+} from '../test/support/cluster-fixture.ts';
 import { FiguresPage } from './figures-page.ts';
 import { fillKeys, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';

@@ -9,8 +9,12 @@
 // W=2, synced. The load is an open loop, and shares the cores with the nodes.
 
 import { parseArgs } from 'node:util';
-import { type RunningCluster, type RunningNode, startCluster } from '../test/cluster-fixture.ts';
-import { metricsOf } from '../test/node-metrics.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  startCluster,
+} from '../test/support/cluster-fixture.ts';
+import { metricsOf } from '../test/support/node-metrics.ts';
 import { fillKeys, type LoadKind, type LoadResult, runLoad } from './load/background-load.ts';
 import type { LoadFigures } from './load/load-figures.ts';
 import { describeMachine } from './machine.ts';

@@ -5,8 +5,8 @@ import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePorts } from '../test/free-ports.ts';
-import { isAvailable, toolPath } from '../test/tools.ts';
+import { freePorts } from '../test/support/free-ports.ts';
+import { isAvailable, toolPath } from '../test/support/tools.ts';
 import { UsageError } from './usage-error.ts';
 
 export interface ValkeyProgram {

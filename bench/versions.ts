@@ -13,11 +13,12 @@ import type { KeyspaceNumber } from '../src/base/ids.ts';
 import { decodeContext, encodeContext } from '../src/causality/context.ts';
 import { actorOf } from '../src/causality/dot.ts';
 import { decodeObject, encodeObject } from '../src/causality/object-format.ts';
-import { EMPTY_OBJECT, type StoredObject, writeSibling } from '../src/causality/siblings.ts';
+import { EMPTY_OBJECT, writeSibling } from '../src/causality/siblings.ts';
+import type { StoredObject } from '../src/causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../src/causality/version-vector.ts';
 import { parseWritten } from '../src/client/kv-reply.ts';
 import type { RespConnection } from '../src/client/resp-connection.ts';
-import { startCluster } from '../test/cluster-fixture.ts';
+import { startCluster } from '../test/support/cluster-fixture.ts';
 import { FiguresPage } from './figures-page.ts';
 import { median } from './median.ts';
 

@@ -15,7 +15,7 @@ const COMPILE_CACHE = fileURLToPath(new URL('../../.cache/kvorum', import.meta.u
 hearSignalsAsFirst();
 endWithNpm();
 if (existsSync(SOURCE)) {
-  const { runProgram } = await import('./program.js');
+  const { runProgram } = await import('../scripts/program.js');
   await runProgram(SOURCE, process.argv.slice(2));
 } else if (isAbleNode()) {
   withoutSqliteWarning();

@@ -25,7 +25,7 @@ export function endWithParent(parent = process.ppid) {
  */
 export function endWithNpm() {
   const script = process.env.npm_lifecycle_script ?? '';
-  const isOurs = /^'?kvorum\b|^node bin\/start\.js\b/.test(script);
+  const isOurs = /^'?kvorum\b|^node scripts\/start\.js\b/.test(script);
   if (isOurs && !/[^&]&(?!&)/.test(script)) endWithParent();
 }
 

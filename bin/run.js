@@ -2,7 +2,7 @@
 
 import * as nodeModule from 'node:module';
 import { resolve } from 'node:path';
-import { runProgram, SOURCE_CONDITION } from './program.js';
+import { runProgram, SOURCE_CONDITION } from '../scripts/program.js';
 
 // For examples, which import 'kvorum/client' like their readers. If this Node.js has no hooks,
 // runProgram() starts another one.

@@ -11,8 +11,9 @@ COPY package.json package-lock.json ./
 COPY src/package.json src/
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY bin bin
+COPY scripts scripts
 COPY src src
-RUN node bin/build.js dist/program
+RUN node scripts/build.js dist/program
 
 FROM node:26-slim
 WORKDIR /opt/kvorum

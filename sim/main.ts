@@ -21,10 +21,10 @@ import type { Mutant } from './mutants/mutant.ts';
 import { MUTANTS, mutantNamed } from './mutants/mutants.ts';
 import { huntMutant, orderFor } from './runs/mutant-hunt.ts';
 import { POWER_CUTS } from './runs/power-cuts.ts';
+import type { Report } from './runs/scenario.ts';
 import { lineOf, Tally } from './runs/tally.ts';
 import type { WorkerOrder } from './runs/worker.ts';
 import { runWorkers } from './runs/worker-pool.ts';
-import type { Report } from './scenario.ts';
 
 interface Options {
   readonly seed?: string;

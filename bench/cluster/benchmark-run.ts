@@ -1,7 +1,7 @@
 // What the cluster benchmarks have in common: they start systems, run loads on them in alternating
 // rounds, report failed operations and wrong replies, and stop the systems.
 
-import { showProgress } from '../../bin/progress.js';
+import { showProgress } from '../../scripts/progress.js';
 import { FiguresPage } from '../figures-page.ts';
 import { type ClosedLoopOptions, runClosedLoop } from '../load/closed-loop.ts';
 import type { LoadFigures } from '../load/load-figures.ts';

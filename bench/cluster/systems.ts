@@ -3,8 +3,12 @@
 
 import type { RespValue } from '../../src/client/reply-parser.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
-import { addressOf, type RunningCluster, startCluster } from '../../test/cluster-fixture.ts';
-import { processMemory } from '../../test/process-memory.ts';
+import {
+  addressOf,
+  type RunningCluster,
+  startCluster,
+} from '../../test/support/cluster-fixture.ts';
+import { processMemory } from '../../test/support/process-memory.ts';
 import { type DiskUsage, measureDisk } from '../disk-usage.ts';
 import type { Endpoint } from '../load/load-connection.ts';
 import { processorMs } from '../load/processor-time.ts';

@@ -4,7 +4,7 @@
 
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { showProgress } from '../../bin/progress.js';
+import { showProgress } from '../../scripts/progress.js';
 import { type Stall, StallMeter } from './stall-meter.ts';
 
 export interface Measured {

@@ -9,7 +9,8 @@ import { nodeJobs } from '../../src/host/node-jobs.ts';
 import { silentLog } from '../../src/host/node-log.ts';
 import { nodeRandom } from '../../src/host/node-random.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import type { Engine, EngineKey, Put, ScanRange, Written } from '../../src/storage/engine.ts';
+import type { Engine, ScanRange, Written } from '../../src/storage/engine.ts';
+import type { EngineKey, Put } from '../../src/storage/engine-key.ts';
 import { openEngine, STORAGE_JOBS } from '../../src/storage/open-engine.ts';
 import { type MemoryFigures, type Rival, type Store, yieldToEventLoop } from './rival.ts';
 

@@ -1,6 +1,6 @@
 // Reproducible random numbers, so that every system and every run gets the same key choices.
 
-import { SimRandom } from '../../sim/sim-random.ts';
+import { SimRandom } from '../../sim/world/sim-random.ts';
 import type { Random } from './distributions.ts';
 
 export function seededRandom(seed: string): Random {

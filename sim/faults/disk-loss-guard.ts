@@ -12,7 +12,7 @@
 //                would form a read quorum.
 //
 // Bit rot may strike a file when all data of the node, acknowledged or not, is on other disks too.
-// Its slots are dropped under the same condition (replication/damage-healer.ts):
+// Its slots are dropped under the same condition (replication/repair/corruption-repair.ts):
 //
 //   rotten       1 copy. Damage is detected by checksums; if it keeps the node from starting, its
 //                disk is replaced.
@@ -35,11 +35,11 @@
 import { isBehind } from '../../src/causality/siblings.ts';
 import { UNKNOWN_BIRTH } from '../../src/consensus/acceptor.ts';
 import { quorumOf } from '../../src/consensus/proposer.ts';
-import type { SimCluster } from '../cluster.ts';
-import { type DiskImage, knows, objectOn } from '../disk-image.ts';
-import type { History } from '../history.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import { type DiskImage, knows, objectOn } from '../cluster/disk-image.ts';
 import type { DiskInspector } from '../oracles/disk-inspector.ts';
-import type { SimWorld } from '../sim-host.ts';
+import type { History } from '../oracles/history.ts';
+import type { SimWorld } from '../world/sim-host.ts';
 
 /** Copies that must remain on other primaries, for N = 3 and R = 2. */
 const COPIES_LEFT_MIN = { lost: 1, old: 2, rotten: 1, 'rotten-log': 2 };

@@ -3,11 +3,11 @@
 // effect of another (Groce et al.: "Swarm Testing", ISSTA 2012).
 
 import type { ConsistencyLevel } from '../../src/node/store.ts';
-import type { Keyspace } from '../../src/replication/protocol/keyspace.ts';
-import { type ClusterOptions, KEYSPACES } from '../cluster.ts';
-import { COUNTERS } from '../counter-clients.ts';
-import { LINEAR } from '../linear-clients.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import { type ClusterOptions, KEYSPACES } from '../cluster/cluster.ts';
+import { COUNTERS } from '../workloads/counter-clients.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 
 export interface FaultProfile {
   readonly hasLossyNetwork: boolean;

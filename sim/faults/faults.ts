@@ -5,13 +5,13 @@
 // disks and files that the disk-loss guard releases (disk-loss-guard.ts). So every lost write is a
 // bug.
 
-import type { SimCluster } from '../cluster.ts';
-import type { History } from '../history.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
 import type { DiskInspector } from '../oracles/disk-inspector.ts';
-import { type SimDirectory, SSD, THE_DIRECTORY } from '../sim-directory.ts';
-import type { SimWorld } from '../sim-host.ts';
-import type { LinkQuality } from '../sim-link.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { History } from '../oracles/history.ts';
+import { type SimDirectory, SSD, THE_DIRECTORY } from '../world/sim-directory.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { LinkQuality } from '../world/sim-link.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskLossGuard } from './disk-loss-guard.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import { Moves } from './moves.ts';

@@ -11,11 +11,11 @@ import { KvorumError } from '../../src/base/errors.ts';
 import type { Node } from '../../src/node/node.ts';
 import { cancelled, changed, isBalanced } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
-import type { SimCluster } from '../cluster.ts';
-import type { History } from '../history.ts';
-import { restart } from '../phases/healing.ts';
-import type { SimWorld } from '../sim-host.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import type { History } from '../oracles/history.ts';
+import { restart } from '../runs/healing.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskLossGuard } from './disk-loss-guard.ts';
 import { AT_LEAST } from './fault-profile.ts';
 

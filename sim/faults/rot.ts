@@ -10,9 +10,9 @@ import { segmentNumberOf } from '../../src/storage/log/log-format.ts';
 import { tableNumberOf } from '../../src/storage/table-entry.ts';
 import { MANIFEST_NAME } from '../../src/storage/tables/manifest.ts';
 import { valuesNumberOf } from '../../src/storage/values/value-file.ts';
-import type { SimDirectory } from '../sim-directory.ts';
-import type { SimFile } from '../sim-file.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { SimDirectory } from '../world/sim-directory.ts';
+import type { SimFile } from '../world/sim-file.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 
 /** A bit of the version of a file that existed when the bit was drawn. */
 export interface RotPlace {

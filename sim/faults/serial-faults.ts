@@ -1,9 +1,9 @@
 // The faults of short runs, one after the other: nodes crash, freeze and lose their disks, the
 // network breaks and clocks jump. Each fault but a clock's ends before the next begins.
 
-import type { SimCluster } from '../cluster.ts';
-import type { SimWorld } from '../sim-host.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import type { FaultCounts } from './faults.ts';
 
 const FAULTS = [

@@ -8,16 +8,14 @@
 import type { Acceptor, UNKNOWN_BIRTH } from '../../src/consensus/acceptor.ts';
 import type { Proposer, Voter } from '../../src/consensus/proposer.ts';
 import type { Clock } from '../../src/host/host.ts';
-import type { Answer, MemberIndex } from '../../src/replication/protocol/cluster-view.ts';
-import type {
-  Decree,
-  DecreeReply,
-  DecreeRequest,
-} from '../../src/replication/protocol/decree-messages.ts';
-import type { Change, Engine, Stored, Written } from '../../src/storage/engine.ts';
-import { SimEvents } from '../sim-events.ts';
-import { SimRandom } from '../sim-random.ts';
-import { SimTrace } from '../sim-trace.ts';
+import type { MemberIndex } from '../../src/protocol/addressing.ts';
+import type { Answer } from '../../src/protocol/cluster-view.ts';
+import type { Decree, DecreeReply, DecreeRequest } from '../../src/protocol/consensus-messages.ts';
+import type { Engine, Written } from '../../src/storage/engine.ts';
+import type { Change, Stored } from '../../src/storage/engine-key.ts';
+import { SimEvents } from '../world/sim-events.ts';
+import { SimRandom } from '../world/sim-random.ts';
+import { SimTrace } from '../world/sim-trace.ts';
 
 /** The code under test, or a mutant of it. */
 export interface DecreeCode {
@@ -205,7 +203,7 @@ class ModelNode {
     [this.#acceptor, this.#proposer] = this.#begin();
   }
 
-  /** Decrees are durable at once; sim/decrees.test.ts has what happens when they are not. */
+  /** Decrees are durable at once; sim/tests/decrees.test.ts has what happens when they are not. */
   async remembers(epoch: number): Promise<boolean> {
     return this.decree.epoch >= epoch;
   }

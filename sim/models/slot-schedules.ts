@@ -2,7 +2,7 @@
 // how often each kind of event happens in this run. Some rules are only needed when nodes learn
 // slowly, others when much is deleted, so the rates differ from run to run by a factor of ten.
 
-import { SimRandom } from '../sim-random.ts';
+import { SimRandom } from '../world/sim-random.ts';
 import { type Change, type Quorums, SlotMoves, type Violation } from './slot-moves.ts';
 import { sizeOf } from './slot-node.ts';
 import type { Rule } from './slot-rules.ts';

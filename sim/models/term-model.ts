@@ -1,5 +1,5 @@
 // A model of one key in a linearizable keyspace: terms and leaders as in
-// src/replication/linearizable/, and beside them all that copies objects behind their back
+// src/replication/leader/, and beside them all that copies objects behind their back
 // (anti-entropy, hints, read repair), purging, lost disks, and replicas that change. Each method is
 // one event; term-schedules.ts decides what happens when. Any rule can be left out, to see that it
 // is needed.

@@ -1,6 +1,6 @@
 // Mutants of the batches in which plain reads and writes travel.
 
-import type { Load } from '../scenario.ts';
+import type { Load } from '../runs/scenario.ts';
 import type { Mutant } from './mutant.ts';
 
 /** Pipelines that follow each other so quickly that batches meet on the same keys. */

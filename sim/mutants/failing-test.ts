@@ -1,7 +1,7 @@
 // Runs a test file with a known bug in the product, to see whether a test fails. With an empty name
 // the product is left as it is.
 //
-//   node bin/run.js sim/mutants/failing-test.ts "NAME OF THE BUG" sim/leaders.long.test.ts
+//   node bin/run.js sim/mutants/failing-test.ts "NAME OF THE BUG" sim/tests/leaders.long.test.ts
 
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';

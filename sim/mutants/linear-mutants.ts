@@ -2,9 +2,9 @@
 
 import type { Mutant } from './mutant.ts';
 
-const KEYS = 'src/replication/linearizable/linear-keys.ts';
-const REIGNS = 'src/replication/linearizable/reigns.ts';
-const VOTER = 'src/replication/linearizable/term-voter.ts';
+const KEYS = 'src/replication/leader/linear-keys.ts';
+const REIGNS = 'src/replication/leader/reigns.ts';
+const VOTER = 'src/replication/leader/term-voter.ts';
 
 export const LINEAR_MUTANTS: readonly Mutant[] = [
   {
@@ -16,7 +16,7 @@ export const LINEAR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the terms that were promised',
-    file: 'src/replication/linearizable/term-book.ts',
+    file: 'src/replication/replica/term-store.ts',
     text: 'const term = new ByteReader(value).varint();',
     becomes: 'const term = 0 * new ByteReader(value).varint();',
     isShort: true,

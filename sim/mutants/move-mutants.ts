@@ -7,8 +7,8 @@
 
 import type { Mutant } from './mutant.ts';
 
-const HAND_OVER = 'src/replication/anti-entropy/hand-over.ts';
-const STEWARD = 'src/node/steward.ts';
+const HAND_OVER = 'src/replication/repair/hand-over.ts';
+const STEWARD = 'src/node/control/controller.ts';
 
 /** Many requests of few keys, so that some of them meet each step of a slot. */
 const BUSY = { operations: [100, 150], thinkMs: [5, 40], flushChance: 0 } as const;
@@ -25,7 +25,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'writes need only W of the old primaries while a slot moves',
-    file: 'src/replication/request-placement.ts',
+    file: 'src/replication/quorum/request-placement.ts',
     text: '    if (other === undefined) return need;\n    const { w } = request;',
     becomes: '    if (other !== null) return need;\n    const { w } = request;',
     faultProfile: ['hasMoves', 'hasSlowNetwork'],
@@ -58,7 +58,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: 'slots that have moved away are kept',
     oracle: /^left behind:/,
-    file: 'src/replication/given-up-slots.ts',
+    file: 'src/replication/repair/released-slots.ts',
     text: "dropSlots(context, rounds, keyspace, slots, 'giveUp');",
     becomes: '',
     faultProfile: ['hasMoves'],

@@ -9,7 +9,7 @@
 // Source: DeMillo, Lipton, Sayward: "Hints on Test Data Selection" (IEEE Computer, 1978).
 
 import type { FaultKind } from '../faults/fault-profile.ts';
-import type { Load } from '../scenario.ts';
+import type { Load } from '../runs/scenario.ts';
 
 export interface Mutant {
   readonly name: string;

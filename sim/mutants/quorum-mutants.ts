@@ -5,13 +5,13 @@ import type { Mutant } from './mutant.ts';
 export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one copy less than W is enough',
-    file: 'src/replication/write/write-quorum.ts',
+    file: 'src/replication/quorum/write-quorum.ts',
     text: 'isReached &&= bitCount(this.#held & places) >= share.needed;',
     becomes: 'isReached &&= bitCount(this.#held & places) >= share.needed - 1;',
   },
   {
     name: 'W copies on fallbacks alone are enough',
-    file: 'src/replication/write/write-quorum.ts',
+    file: 'src/replication/quorum/write-quorum.ts',
     text: 'let isReached = this.#acked !== 0 || !this.#needsPrimary;',
     becomes: 'let isReached = true;',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts', 'hasCrashes'],
@@ -20,14 +20,14 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica that does not answer counts as a copy',
-    file: 'src/replication/write/replicated-write.ts',
+    file: 'src/replication/quorum/replicated-write.ts',
     text: 'this.#askFallbackFor(member);',
     becomes: 'this.#count(member, true);',
   },
   {
     name: 'a put is not repeated if an older write has a later time',
     oracle: /comes after|newer than/,
-    file: 'src/replication/write/replicated-write.ts',
+    file: 'src/replication/quorum/replicated-write.ts',
     text: 'if (this.#missed === EMPTY_VECTOR || onMissed === undefined)',
     becomes: 'if (this.#missed.length >= 0 || onMissed === undefined)',
     faultProfile: ['hasSkewedClocks', 'hasSlowNetwork'],
@@ -35,7 +35,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the copy of the coordinator counts before it is durable',
-    file: 'src/replication/write/replicated-write.ts',
+    file: 'src/replication/quorum/replicated-write.ts',
     text: 'this.#minted.durable.then(',
     becomes: 'Promise.resolve().then(',
   },
@@ -61,19 +61,19 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'one answer less than R is enough',
-    file: 'src/replication/read/read-quorum.ts',
+    file: 'src/replication/quorum/read-quorum.ts',
     text: 'return Math.max(0, share.needed - this.#gotOf(share));',
     becomes: 'return Math.max(0, share.needed - 1 - this.#gotOf(share));',
   },
   {
     name: 'a read returns the copy of the coordinator, even if it is behind',
-    file: 'src/replication/read/quorum-reader.ts',
+    file: 'src/replication/quorum/quorum-reader.ts',
     text: 'if (sources.length > 0) return this.#fetchAll(gathering, own, sources);',
     becomes: '',
   },
   {
     name: 'a read ignores the session of its client',
-    file: 'src/replication/read/read-quorum.ts',
+    file: 'src/replication/quorum/read-quorum.ts',
     text: 'return !descends(this.merged().context, this.#after);',
     becomes: 'return false;',
   },
@@ -85,7 +85,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put that may have been carried out is sent to another node',
-    file: 'src/replication/forwarder.ts',
+    file: 'src/replication/quorum/forwarder.ts',
     text: "return change.kind === 'delete' || (change",
     becomes: "return change.kind !== 'expire' || (change",
     faultProfile: ['hasLossyNetwork', 'hasCrashes'],
@@ -93,7 +93,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a write without an answer is reported as not applied',
-    file: 'src/replication/forwarder.ts',
+    file: 'src/replication/quorum/forwarder.ts',
     text: "return { kind: 'indeterminate', ...noProgress(terms.need) };",
     becomes: "return { kind: 'not-applied', ...noProgress(terms.need) };",
   },

@@ -5,9 +5,9 @@ import type { Mutant } from './mutant.ts';
 const ATTEMPTS = 'src/server/resp/transactions/attempts.ts';
 const STAGED = 'src/server/resp/transactions/staged-store.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
-const NEWS = 'src/server/resp/tracking/write-news.ts';
-const TRACKING = 'src/server/resp/tracking/tracking.ts';
-const SETTINGS = 'src/server/resp/shared/shared-settings.ts';
+const NEWS = 'src/server/resp/notify/write-news.ts';
+const TRACKING = 'src/server/resp/notify/tracking.ts';
+const SETTINGS = 'src/server/resp/session/shared-settings.ts';
 const TRANSACT = 'return await this.#store.transact({ keyspace, items }, willRetry);';
 const PUBLISH_HERE = 'const here = server.channels.publish(scope, channel, message);';
 
@@ -73,7 +73,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'keyspace events stay on the node of the writer',
     oracle: /^not delivered:/,
-    file: 'src/server/resp/events/keyspace-events.ts',
+    file: 'src/server/resp/notify/keyspace-events.ts',
     text: "this.#servers.ask(encodeQuestion({ kind: 'events', said: this.#said }));",
     becomes: '',
   },

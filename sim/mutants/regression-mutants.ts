@@ -4,7 +4,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const DAMAGE_HEALER = 'src/replication/damage-healer.ts';
+const DAMAGE_HEALER = 'src/replication/repair/corruption-repair.ts';
 
 export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
@@ -15,7 +15,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a request that arrives twice is carried out twice',
-    file: 'src/node/remote-peers.ts',
+    file: 'src/node/transport/remote-peers.ts',
     text: 'if (this.#later.has(name) || this.#earlier.has(name)) return false;',
     becomes: '',
   },
@@ -45,37 +45,37 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a transaction that a failing disk interrupts is refused, and carried out later',
-    file: 'src/replication/transaction/transactor.ts',
+    file: 'src/replication/leader/transactor.ts',
     text: 'if (isOnlyTold && error instanceof KvorumError) return this.#indeterminate(at);',
     becomes: '',
   },
   {
     name: 'a hint that a start cannot read is taken for absent',
-    file: 'src/replication/replica/hint-book.ts',
+    file: 'src/replication/replica/hint-store.ts',
     text: 'this.#uncounted = unreadable;',
     becomes: '',
   },
   {
     name: 'a read accepts a copy that is older than the version that its node reported',
-    file: 'src/replication/read/quorum-reader.ts',
+    file: 'src/replication/quorum/quorum-reader.ts',
     text: 'if (!fetched || !task.quorum.isAsTold(member, fetched)) {',
     becomes: 'if (!fetched) {',
   },
   {
     name: 'a leader that drops its damaged slot goes on answering from it',
-    file: 'src/replication/linearizable/reigns.ts',
+    file: 'src/replication/leader/reigns.ts',
     text: ' || rebuild.isRebuilding(reign.at))',
     becomes: ')',
   },
   {
     name: 'a replica that is being rebuilt still counts after another answer is lost',
-    file: 'src/replication/read/read-quorum.ts',
+    file: 'src/replication/quorum/read-quorum.ts',
     text: '[...this.#rebuilding, ...this.#trusted].filter(',
     becomes: 'this.#rebuilding.filter(',
   },
   {
     name: 'no voter finishes a decision whose proposer has crashed',
-    file: 'src/node/steward.ts',
+    file: 'src/node/control/controller.ts',
     text: 'if (alive.length >= quorumOf(voters)) await this.#propose(next, DECIDE_MS);',
     becomes: '',
   },
@@ -100,7 +100,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a node flushes a keyspace without the members that it does not know yet',
-    file: 'src/node/remote-peers.ts',
+    file: 'src/node/transport/remote-peers.ts',
     text: "if (request.kind === 'begin-flush' && epoch < map.epoch) return OTHER_TOPOLOGY;",
     becomes: '',
   },
@@ -112,13 +112,13 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forwarded writes are timed by wall clocks',
-    file: 'src/replication/protocol/capabilities.ts',
+    file: 'src/protocol/capabilities.ts',
     text: 'Object.keys(CAPABILITIES) as Capability[]',
     becomes: "Object.keys(CAPABILITIES).filter((name) => name !== 'receiver-clock')",
   },
   {
     name: 'another primary decides what a busy leader has refused',
-    file: 'src/replication/forwarder.ts',
+    file: 'src/replication/quorum/forwarder.ts',
     text: "if (error.code === 'OVERLOADED' && needsRead(request)) return unwritten;",
     becomes: '',
   },

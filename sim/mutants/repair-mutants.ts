@@ -1,12 +1,12 @@
 // Mutants of hints, anti-entropy, purging and flushes of keyspaces.
 
-import { manyKeys } from '../shared-keys.ts';
+import { manyKeys } from '../workloads/shared-keys.ts';
 import type { Mutant } from './mutant.ts';
 
 export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node on an empty disk votes before it is rebuilt',
-    file: 'src/replication/read/read-quorum.ts',
+    file: 'src/replication/quorum/read-quorum.ts',
     text: 'this.#rebuilding = [...this.#rebuilding, member];',
     becomes: '',
     faultProfile: ['hasLostDisks', 'hasPartitions'],
@@ -14,13 +14,13 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets hints',
-    file: 'src/replication/replica/hint-book.ts',
+    file: 'src/replication/replica/hint-store.ts',
     text: 'for await (const hint of this.all(unreadable)) count(pending, hint, this.#clock);',
     becomes: '',
   },
   {
     name: 'a hint names the wrong node',
-    file: 'src/replication/replica/hint-book.ts',
+    file: 'src/replication/replica/hint-store.ts',
     text: 'const hint = { target, at, sinceMs: this.#clock.wallMs() };',
     becomes: 'const hint = { target: target + 1, at, sinceMs: this.#clock.wallMs() };',
   },
@@ -32,7 +32,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a hint is removed although its target did not answer',
-    file: 'src/replication/hint-delivery.ts',
+    file: 'src/replication/repair/hint-delivery.ts',
     text: 'if (!isKept) {',
     becomes: 'if (!isKept && answer.kind === undefined) {',
     faultProfile: ['hasFullDisks'],
@@ -63,7 +63,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'anti-entropy skips every second bucket',
-    file: 'src/replication/protocol/hash-tree.ts',
+    file: 'src/protocol/hash-tree.ts',
     text: 'if (!isSame) yield at / DIGEST_BYTES;',
     becomes: 'if (!isSame && at % 16 === 0) yield at / DIGEST_BYTES;',
   },
@@ -75,7 +75,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a slot counts as equal after one repair',
-    file: 'src/replication/anti-entropy/comparison.ts',
+    file: 'src/replication/repair/comparison.ts',
     text: 'if (repaired?.keys === 0) this.#ignoredDigests',
     becomes: 'if (repaired !== undefined) this.#ignoredDigests',
     faultProfile: ['hasFullDisks'],
@@ -108,19 +108,19 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'keys that change during a comparison of snapshots are not exchanged',
-    file: 'src/replication/anti-entropy/snapshot-comparison.ts',
+    file: 'src/replication/repair/snapshot-comparison.ts',
     text: 'uneven.push(...keys);',
     becomes: '',
   },
   {
     name: 'a snapshot does not record how the digest of a key changes',
-    file: 'src/replication/anti-entropy/digest-snapshots.ts',
+    file: 'src/replication/repair/digest-snapshots.ts',
     text: 'changed.high ^= digestHigh;',
     becomes: '',
   },
   {
     name: 'copies that a new watermark has widened are found only by a scan',
-    file: 'src/replication/anti-entropy/digest-snapshots.ts',
+    file: 'src/replication/repair/digest-snapshots.ts',
     text: '[...snapshot.changes.values(), ...widened]',
     becomes: '[...snapshot.changes.values()]',
   },

@@ -1,6 +1,6 @@
 // Mutants of the storage engine: log, recovery, memtables, tables, compaction, drops, summaries.
 
-import { manyKeys } from '../shared-keys.ts';
+import { manyKeys } from '../workloads/shared-keys.ts';
 import type { Mutant } from './mutant.ts';
 
 export const STORAGE_MUTANTS: readonly Mutant[] = [

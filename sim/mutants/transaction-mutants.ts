@@ -2,7 +2,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const TRANSACTOR = 'src/replication/transaction/transactor.ts';
+const TRANSACTOR = 'src/replication/leader/transactor.ts';
 
 /** Many transactions, and few other requests. */
 const FAULTS: Pick<Mutant, 'faultProfile' | 'load'> = {
@@ -20,7 +20,7 @@ const FAULTS: Pick<Mutant, 'faultProfile' | 'load'> = {
 export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'two nodes carry out transactions of a slot at the same time',
-    file: 'src/replication/transaction/leases.ts',
+    file: 'src/replication/leader/leases.ts',
     text: 'if (isOthers || this.isSilent) return false;',
     becomes: 'if (this.isSilent) return false;',
     ...FAULTS,
@@ -42,7 +42,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the next leader of a linearizable slot ignores what the last one was about to write',
-    file: 'src/replication/linearizable/linear-keys.ts',
+    file: 'src/replication/leader/linear-keys.ts',
     text: 'if (told === undefined || told.isTombstone || isOurs) return true;',
     becomes: 'if (told !== null) return true;',
     ...FAULTS,

@@ -10,16 +10,16 @@
 // Reading all disks costs as much as a hundred writes. So only some acknowledgements are checked,
 // more often those that name fallbacks or arrive during a flush.
 
-import type { WriteReceipt } from '../../src/replication/protocol/request.ts';
+import type { WriteReceipt } from '../../src/protocol/request.ts';
 import type { PlacedTopology } from '../../src/topology/topology.ts';
-import { holdersIn, writersIn } from '../chronicle.ts';
-import type { SimCluster } from '../cluster.ts';
-import { type DiskImage, knows } from '../disk-image.ts';
-import type { History, WriteRecord } from '../history.ts';
-import type { SimWorld } from '../sim-host.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import { type DiskImage, knows } from '../cluster/disk-image.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskInspector } from './disk-inspector.ts';
 import type { HintLedger } from './hint-ledger.ts';
+import type { History, WriteRecord } from './history.ts';
+import { holdersIn, writersIn } from './topology-history.ts';
 
 /** W of both keyspaces. */
 const W = 2;

@@ -10,11 +10,11 @@
 // the topology.
 
 import { FILLING, type PlacedTopology } from '../../src/topology/topology.ts';
-import { holdersIn, readersIn } from '../chronicle.ts';
-import type { SimCluster } from '../cluster.ts';
-import { type DiskImage, knows, slotAtOf } from '../disk-image.ts';
-import type { History, WriteRecord } from '../history.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import { type DiskImage, knows, slotAtOf } from '../cluster/disk-image.ts';
 import type { DiskInspector } from './disk-inspector.ts';
+import type { History, WriteRecord } from './history.ts';
+import { holdersIn, readersIn } from './topology-history.ts';
 
 /** N − R + 1 of both keyspaces. */
 const COPIES_MIN = 2;

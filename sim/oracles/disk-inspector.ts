@@ -8,12 +8,13 @@
 //        of damaged slots. They remove the copies and leave the hints until their delivery.
 
 import { isSameDot } from '../../src/causality/dot.ts';
-import { type StoredObject, subsumes } from '../../src/causality/siblings.ts';
+import { subsumes } from '../../src/causality/siblings.ts';
+import type { StoredObject } from '../../src/causality/stored-object.ts';
 import { covers } from '../../src/causality/version-vector.ts';
-import { holdersIn } from '../chronicle.ts';
-import type { SimCluster } from '../cluster.ts';
-import { type DiskImage, objectOn, slotAtOf } from '../disk-image.ts';
-import type { History } from '../history.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import { type DiskImage, objectOn, slotAtOf } from '../cluster/disk-image.ts';
+import type { History } from './history.ts';
+import { holdersIn } from './topology-history.ts';
 
 interface Inspection {
   /**

@@ -9,10 +9,10 @@
 // fallbacks of a write may be without copy and hint than absent primaries have got the write since.
 
 import type { Dot } from '../../src/causality/dot.ts';
-import { holdersIn } from '../chronicle.ts';
-import type { SimCluster } from '../cluster.ts';
-import { type DiskImage, knows } from '../disk-image.ts';
-import type { History, WriteRecord } from '../history.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import { type DiskImage, knows } from '../cluster/disk-image.ts';
+import type { History, WriteRecord } from './history.ts';
+import { holdersIn } from './topology-history.ts';
 
 interface Debt {
   readonly write: WriteRecord;

@@ -4,18 +4,14 @@
 // A write covers another one if its writer sent a context that contains the dot of the other.
 
 import { isSameDot } from '../../src/causality/dot.ts';
-import {
-  isBehind,
-  mergeObjects,
-  type Sibling,
-  type StoredObject,
-} from '../../src/causality/siblings.ts';
+import { isBehind, mergeObjects } from '../../src/causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../src/causality/stored-object.ts';
 import { isStub } from '../../src/causality/stub.ts';
 import { covers, isSameNode } from '../../src/causality/version-vector.ts';
 import { deadFrom } from '../../src/replication/replica/purge-watermarks.ts';
-import { LATEST, SIBLINGS } from '../cluster.ts';
-import { type DiskContents, objectOn, slotAtOf } from '../disk-image.ts';
-import { type History, isAfter, mayHaveMissed, type WriteRecord } from '../history.ts';
+import { LATEST, SIBLINGS } from '../cluster/cluster.ts';
+import { type DiskContents, objectOn, slotAtOf } from '../cluster/disk-image.ts';
+import { type History, isAfter, mayHaveMissed, type WriteRecord } from './history.ts';
 import { sessionsBroken } from './session-oracle.ts';
 
 export interface Evidence {
@@ -288,7 +284,8 @@ function mayBePurged(write: WriteRecord, object: StoredObject, history: History)
  * certain.
  *
  * A delete may leave a second tombstone: if a forwarded delete lost its coordinator, it was
- * repeated, and another node created the dot of the second attempt (replication/forwarder.ts).
+ * repeated, and another node created the dot of the second attempt
+ * (replication/quorum/forwarder.ts).
  */
 function issuedAs(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord | undefined {
   const tried = writes.filter((write) => write.outcome !== 'not-applied');

@@ -4,11 +4,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Dot } from '../../src/causality/dot.ts';
 import type { HybridTime } from '../../src/causality/hybrid-clock.ts';
-import { EMPTY_OBJECT, type StoredObject } from '../../src/causality/siblings.ts';
+import { EMPTY_OBJECT } from '../../src/causality/siblings.ts';
+import type { StoredObject } from '../../src/causality/stored-object.ts';
 import type { WriteOutcome } from '../../src/node/store.ts';
-import { LATEST, SIBLINGS } from '../cluster.ts';
-import { History } from '../history.ts';
-import { SimWorld } from '../sim-host.ts';
+import { LATEST, SIBLINGS } from '../cluster/cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import { History } from './history.ts';
 import { judge } from './oracles.ts';
 import { ReadWitness, type ReadWitnessParts } from './read-witness.ts';
 

@@ -10,11 +10,11 @@
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { covers } from '../../src/causality/version-vector.ts';
 import type { GetOutcome } from '../../src/node/store.ts';
-import { LATEST, type SimCluster } from '../cluster.ts';
-import { knows } from '../disk-image.ts';
-import { type History, isAfter, mayHaveMissed, type WriteRecord } from '../history.ts';
-import type { SimRandom } from '../sim-random.ts';
+import { LATEST, type SimCluster } from '../cluster/cluster.ts';
+import { knows } from '../cluster/disk-image.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskInspector } from './disk-inspector.ts';
+import { type History, isAfter, mayHaveMissed, type WriteRecord } from './history.ts';
 
 export interface Read {
   readonly keyspace: KeyspaceNumber;

@@ -4,9 +4,9 @@
 // other primaries.
 
 import type { Node } from '../../src/node/node.ts';
-import type { SimCluster } from '../cluster.ts';
-import type { History } from '../history.ts';
-import type { SimWorld } from '../sim-host.ts';
+import type { SimCluster } from '../cluster/cluster.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { History } from './history.ts';
 
 /** Shorter than any rebuild. */
 const CHECK_MS = 200;

@@ -2,8 +2,8 @@
 // from any node (monotonic reads), its own writes included (read your writes).
 
 import { covers, descends } from '../../src/causality/version-vector.ts';
-import { SIBLINGS } from '../cluster.ts';
-import type { History, SessionRead, WriteRecord } from '../history.ts';
+import { SIBLINGS } from '../cluster/cluster.ts';
+import type { History, SessionRead, WriteRecord } from './history.ts';
 
 export function sessionsBroken(history: History): string[] {
   const { sessionReads, writes } = history;

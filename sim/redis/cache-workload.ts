@@ -4,7 +4,7 @@
 //   stale cache    a cache differs from the cluster although the cluster is healthy and at rest
 //   useless cache  a cache loses its entries although nothing changes
 
-import type { SimRandom } from '../sim-random.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import { CachingClient } from './caching-client.ts';
 import type { Value } from './redis-client.ts';
 import type { RedisCluster } from './redis-cluster.ts';

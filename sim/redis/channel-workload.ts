@@ -7,7 +7,7 @@
 //   not delivered       in a healthy cluster a subscriber missed a message or an event, or PUBLISH
 //                       did not count all subscribers
 
-import type { SimRandom } from '../sim-random.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import type { RedisClient } from './redis-client.ts';
 import type { RedisCluster } from './redis-cluster.ts';
 import { outcomeOf, type Workload } from './workload.ts';

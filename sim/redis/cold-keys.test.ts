@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
-import { SimWorld } from '../sim-host.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import type { Word } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
 

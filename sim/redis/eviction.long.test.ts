@@ -10,8 +10,8 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { seedsFrom } from '../../src/base/test-repeats.ts';
-import { DEFAULT_RESP_LIMITS } from '../../src/server/resp/limits.ts';
-import { TINY_STORAGE } from '../cluster.ts';
+import { DEFAULT_RESP_LIMITS } from '../../src/server/resp/protocol/limits.ts';
+import { TINY_STORAGE } from '../cluster/cluster.ts';
 import type { RedisClient } from './redis-client.ts';
 import { CacheStory, KEY_BYTES, keysNamed, VALUE } from './test-cache-story.ts';
 

@@ -4,8 +4,8 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/replication/protocol/keyspace.ts';
-import { KEYSPACES } from '../cluster.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { KEYSPACES } from '../cluster/cluster.ts';
 import { CacheStory, KEY_BYTES, keysNamed, VALUE } from './test-cache-story.ts';
 
 const OOM = /^OOM command not allowed when used memory > 'maxmemory'\./;

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
-import { RemotePeers } from '../../src/node/remote-peers.ts';
-import { SimWorld } from '../sim-host.ts';
+import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import type { Word } from './redis-client.ts';
 import { ReplyError } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';

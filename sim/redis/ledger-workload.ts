@@ -10,7 +10,7 @@
 //   published too early    a message of a script was delivered twice, or without its writes
 
 import { createHash } from 'node:crypto';
-import type { SimRandom } from '../sim-random.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import { type RedisClient, ReplyError, type Value } from './redis-client.ts';
 import type { RedisCluster } from './redis-cluster.ts';
 import { type Outcome, outcomeOf, type Workload } from './workload.ts';

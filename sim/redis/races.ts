@@ -6,9 +6,9 @@
 // Healthy means that no node or message is lost. Links are slow at random and clocks disagree, so
 // that each step of one command can fall between any two steps of the other.
 
-import type { Keyspace } from '../../src/replication/protocol/keyspace.ts';
-import { SimWorld } from '../sim-host.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import { RACE_COMMANDS, RACE_STATES, type RaceCommand } from './race-commands.ts';
 import { type RedisClient, ReplyError, type Value } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';

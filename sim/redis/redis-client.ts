@@ -5,7 +5,7 @@
 
 import { assert } from '../../src/base/assert.ts';
 import { ReplyError, ReplyParser, type RespValue } from '../../src/client/reply-parser.ts';
-import type { SimWorld } from '../sim-host.ts';
+import type { SimWorld } from '../world/sim-host.ts';
 import type { ClientEnd, SimSocket } from './sim-socket.ts';
 
 export { ReplyError };

@@ -1,6 +1,6 @@
 import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimWorld } from '../sim-host.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import { CONNECTION_LOST, NOT_SENT } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
 

@@ -16,15 +16,15 @@ import { AccessControl } from '../../src/server/access/access-control.ts';
 import { Passwords } from '../../src/server/access/passwords.ts';
 import { fixedSettings } from '../../src/server/access/user-settings.ts';
 import { CATALOG } from '../../src/server/resp/command-table.ts';
+import type { Listening } from '../../src/server/resp/connection/tcp-listener.ts';
 import {
   type RespServer,
   type RespServerOptions,
   startRespServer,
 } from '../../src/server/resp/resp-server.ts';
-import type { Listening } from '../../src/server/resp/tcp-listener.ts';
-import { type ClusterOptions, SimCluster } from '../cluster.ts';
-import type { SimWorld } from '../sim-host.ts';
-import type { SimRandom } from '../sim-random.ts';
+import { type ClusterOptions, SimCluster } from '../cluster/cluster.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import { RedisClient } from './redis-client.ts';
 import { SimSocket } from './sim-socket.ts';
 

@@ -1,14 +1,14 @@
 // A run in which clients speak RESP to three nodes: transactions, scripts, pub/sub, keyspace events
 // and client caches, while one fault follows the other. Each workload states its oracles.
 
-import { DEFAULT_KEYSPACE } from '../../src/replication/protocol/keyspace.ts';
-import { Coverage } from '../coverage.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SerialFaults } from '../faults/serial-faults.ts';
-import { History } from '../history.ts';
-import { LINEAR } from '../linear-clients.ts';
-import { deliverHints, heal } from '../phases/healing.ts';
-import type { Report } from '../scenario.ts';
-import { SimWorld } from '../sim-host.ts';
+import { History } from '../oracles/history.ts';
+import { Coverage } from '../runs/coverage.ts';
+import { deliverHints, heal } from '../runs/healing.ts';
+import type { Report } from '../runs/scenario.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import { CacheWorkload } from './cache-workload.ts';
 import { ChannelWorkload } from './channel-workload.ts';
 import { LedgerWorkload } from './ledger-workload.ts';

@@ -10,8 +10,8 @@
 
 import { Duplex } from 'node:stream';
 import type { Clock, Timer } from '../../src/host/host.ts';
-import type { SimWorld } from '../sim-host.ts';
-import type { SimRandom } from '../sim-random.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 
 export interface ClientEnd {
   onData(bytes: Buffer): void;

@@ -3,8 +3,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { RACE_WINDOW_MS } from '../../src/causality/origin.ts';
-import { DEFAULT_KEYSPACE } from '../../src/replication/protocol/keyspace.ts';
-import { SimWorld } from '../sim-host.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import { ReplyError, type Value, type Word } from './redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
 

@@ -1,8 +1,8 @@
 // A simulated cluster for tests of eviction, with keys that all count the same number of bytes.
 
 import { equal, ok } from 'node:assert/strict';
-import { KEY_OVERHEAD_BYTES } from '../../src/replication/protocol/size-limit.ts';
-import { SimWorld } from '../sim-host.ts';
+import { KEY_OVERHEAD_BYTES } from '../../src/protocol/size-limit.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import { type RedisClient, ReplyError, type Value, type Word } from './redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
 import { Story } from './test-story.ts';

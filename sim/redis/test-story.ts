@@ -1,7 +1,7 @@
 // Three simulated nodes for a directed test, with commands that run the world until they are
 // answered.
 
-import { SimWorld } from '../sim-host.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, Value, Word } from './redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
 

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import type { Address } from '../../src/base/ids.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
 import { TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
-import { requires } from '../../test/tools.ts';
+import { requires } from '../../test/support/tools.ts';
 import { Story } from './test-story.ts';
 
 /** `2>` is another connection, of another node. */

@@ -3,8 +3,8 @@
 // write must be there at the end.
 
 import { onlyFaults } from '../faults/fault-profile.ts';
-import type { ScenarioOptions } from '../scenario.ts';
-import { manyKeys } from '../shared-keys.ts';
+import { manyKeys } from '../workloads/shared-keys.ts';
+import type { ScenarioOptions } from './scenario.ts';
 
 export const POWER_CUTS: Pick<ScenarioOptions, 'load' | 'faultProfile'> = {
   faultProfile: { ...onlyFaults('hasPowerCuts'), powerCutMs: 1_000, downMs: 50 },

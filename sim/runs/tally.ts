@@ -1,7 +1,7 @@
 // Sums up the reports of many runs, and formats them.
 
-import { type CoverageCounts, SITUATIONS } from '../coverage.ts';
-import type { Report } from '../scenario.ts';
+import { type CoverageCounts, SITUATIONS } from './coverage.ts';
+import type { Report } from './scenario.ts';
 
 const HOUR_MS = 3_600_000;
 

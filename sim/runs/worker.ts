@@ -4,7 +4,7 @@
 
 import { loadWithMutant } from '../mutants/mutant-loader.ts';
 import { mutantNamed } from '../mutants/mutants.ts';
-import type { Report, ScenarioOptions } from '../scenario.ts';
+import type { Report, ScenarioOptions } from './scenario.ts';
 
 export interface WorkerOrder {
   /** Name of the mutant. */
@@ -23,10 +23,10 @@ const run = await loadRun();
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   if (order.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
   if (order.isShort) {
-    const { ShortRun } = await import('../short-run.ts');
+    const { ShortRun } = await import('./short-run.ts');
     return (seed) => new ShortRun(seed, order.scenario?.faultProfile?.hasMoves).report();
   }
-  const { runScenario } = await import('../scenario.ts');
+  const { runScenario } = await import('./scenario.ts');
   return (seed) => runScenario(seed, order.scenario);
 }
 

@@ -14,12 +14,11 @@ import {
   keepLatest,
   latestOf,
   mergeObjects,
-  type Sibling,
-  type StoredObject,
   subsumes,
   versionOf,
   writeSibling,
 } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { covers, descends, EMPTY_VECTOR, type VersionVector } from './version-vector.ts';
 
 const REPLICAS = 4;

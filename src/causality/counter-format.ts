@@ -26,10 +26,9 @@
 
 import { assert } from '../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
-import type { Counter, CounterOrder, Share } from './counter.ts';
 import { actorOf, INCARNATION_MAX, incarnationOf, NODE_NUMBER_MAX, nodeNumberOf } from './dot.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
-import type { Sibling } from './siblings.ts';
+import type { Counter, CounterOrder, Share, Sibling } from './stored-object.ts';
 
 const SHARE_BYTES_MIN = 6;
 /** More than a sum of 64-bit integers ever takes. */

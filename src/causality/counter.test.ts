@@ -13,15 +13,8 @@ import { actorOf } from './dot.ts';
 import { decodeObject, encodeObject, readVersion } from './object-format.ts';
 import { isReplacedBy, PlainObject } from './plain-object.ts';
 import { closed } from './pruning.ts';
-import {
-  EMPTY_OBJECT,
-  keepLatest,
-  liveSiblings,
-  mergeObjects,
-  type Sibling,
-  type StoredObject,
-  writeSibling,
-} from './siblings.ts';
+import { EMPTY_OBJECT, keepLatest, liveSiblings, mergeObjects, writeSibling } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 
 const NODES = 3;
 

@@ -27,7 +27,7 @@
 // Weber, Bieniusa, Poetzsch-Heffter: "The problem with embedded CRDT counters and a solution"
 // (PaPoC 2016).
 
-import { type Actor, compareDots, type Dot, nodeNumberOf } from './dot.ts';
+import { compareDots, type Dot, nodeNumberOf } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import {
   compareOrigins,
@@ -38,46 +38,9 @@ import {
   originOf,
 } from './origin.ts';
 import { trimmed } from './pruning.ts';
-import type { Sibling, StoredObject } from './siblings.ts';
+import type { Counter, CounterOrder, Share, Sibling, StoredObject } from './stored-object.ts';
 import { isStub, STUB_EXPIRY } from './stub.ts';
 import { covers, descends, mergeVectors, type VersionVector } from './version-vector.ts';
-
-export interface Counter {
-  /** When the value was written that the others are added to, or deleted; 0: never. */
-  readonly baseTime: HybridTime;
-  /** False if the key was deleted then, or was never written. */
-  readonly hasBase: boolean;
-  /** When the expiry was set. */
-  readonly expiryTime: HybridTime;
-  /** Defined if and only if the sibling has an origin, which is the origin of the base. */
-  readonly order?: CounterOrder | undefined;
-  /** In ascending order of their actors. */
-  readonly shares: readonly Share[];
-}
-
-/** Orders base and expiry as the writes that set them would be ordered without a counter. */
-export interface CounterOrder {
-  /** The number of the node that wrote the base, which breaks ties as its dot would. */
-  readonly baseNode: number;
-  readonly expiryOrigin: Origin;
-  readonly expiryNode: number;
-}
-
-/** What one actor has added. */
-export interface Share {
-  readonly actor: Actor;
-  /** Counters of its first and its last dot that added to this share. */
-  readonly from: number;
-  readonly last: number;
-  /** The sum of all that it added between them. */
-  readonly sum: bigint;
-  /** The last dot that does not count any more, because a later base had seen it; 0: none. */
-  readonly seen: number;
-  /** The sum up to there. */
-  readonly seenSum: bigint;
-  /** The origin of the last increment. Undefined once a base has seen the whole share. */
-  readonly origin?: Origin | undefined;
-}
 
 /** A longer text is no sum of ours. */
 export const INTEGER_BYTES_MAX = 40;

@@ -6,15 +6,8 @@ import { actorOf } from './dot.ts';
 import { firstStrippableMs, stripExpired } from './expired-values.ts';
 import { fromMillis } from './hybrid-clock.ts';
 import { decodeObject, encodeObject } from './object-format.ts';
-import {
-  EMPTY_OBJECT,
-  keepLatest,
-  liveSiblings,
-  mergeObjects,
-  type Sibling,
-  type StoredObject,
-  writeSibling,
-} from './siblings.ts';
+import { EMPTY_OBJECT, keepLatest, liveSiblings, mergeObjects, writeSibling } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { isStub } from './stub.ts';
 import { successorOf } from './successor.ts';
 import { EMPTY_VECTOR } from './version-vector.ts';

@@ -18,7 +18,7 @@
 
 import { hasCounter, integerIn } from './counter.ts';
 import type { PlainObject } from './plain-object.ts';
-import type { Sibling, StoredObject } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { STUB_EXPIRY } from './stub.ts';
 
 const NO_VALUE = Buffer.alloc(0);

@@ -14,7 +14,8 @@ import {
   writeObject,
   writeVersion,
 } from './object-format.ts';
-import { EMPTY_OBJECT, type Sibling, type StoredObject, versionOf } from './siblings.ts';
+import { EMPTY_OBJECT, versionOf } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 
 refuseLargeAllocations(1024 * 1024);
 

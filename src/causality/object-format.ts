@@ -40,7 +40,8 @@ import { readCounter, writeCounter } from './counter-format.ts';
 import { compareDots, type Dot } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
-import type { ObjectVersion, Sibling, SiblingFacts, StoredObject } from './siblings.ts';
+import type { ObjectVersion } from './siblings.ts';
+import type { Sibling, SiblingFacts, StoredObject } from './stored-object.ts';
 import { readVector, type VersionVector, writeVector } from './version-vector.ts';
 
 export const FORMAT = 1;

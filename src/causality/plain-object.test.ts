@@ -16,14 +16,8 @@ import {
   writeSuccessor,
 } from './plain-object.ts';
 import { closed, hasEarlierIncarnations } from './pruning.ts';
-import {
-  EMPTY_OBJECT,
-  keepLatest,
-  mergeObjects,
-  type Sibling,
-  type StoredObject,
-  writeSibling,
-} from './siblings.ts';
+import { EMPTY_OBJECT, keepLatest, mergeObjects, writeSibling } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { successorOf } from './successor.ts';
 import {
   CUT,

@@ -4,14 +4,8 @@ import fc from 'fast-check';
 import { actorOf } from './dot.ts';
 import { decodeObject, encodeObject } from './object-format.ts';
 import { ACTORS_MAX, closed, hasEarlierIncarnations, trimmed } from './pruning.ts';
-import {
-  EMPTY_OBJECT,
-  mergeObjects,
-  type Sibling,
-  type StoredObject,
-  subsumes,
-  writeSibling,
-} from './siblings.ts';
+import { EMPTY_OBJECT, mergeObjects, subsumes, writeSibling } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { CUT, covers, cutOf, descends, type VersionVector } from './version-vector.ts';
 
 const NODES = 3;

@@ -11,12 +11,11 @@ import {
   latestOf,
   liveSiblings,
   mergeObjects,
-  type Sibling,
-  type StoredObject,
   subsumes,
   versionOf,
   writeSibling,
 } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { EMPTY_VECTOR, type VersionVector } from './version-vector.ts';
 
 function dot(drawn: string): Dot {

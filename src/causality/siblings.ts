@@ -18,10 +18,11 @@
 // them; the facts of a dot never change; copies with equal contexts have equal siblings.
 
 import { assert } from '../base/assert.ts';
-import { type Counter, hasCounter, mergeCounted } from './counter.ts';
+import { hasCounter, mergeCounted } from './counter.ts';
 import { compareDots } from './dot.ts';
-import { compareOrigins, type Ordered, type Origin, originOf } from './origin.ts';
+import { compareOrigins, originOf } from './origin.ts';
 import { trimmed } from './pruning.ts';
+import type { Sibling, SiblingFacts, StoredObject, Versioned } from './stored-object.ts';
 import {
   covers,
   cutOf,
@@ -31,28 +32,6 @@ import {
   type VersionVector,
   withDot,
 } from './version-vector.ts';
-
-export interface SiblingFacts extends Ordered {
-  /** Milliseconds since 1970; 0 if it never expires. */
-  readonly expiresAt: number;
-  readonly isTombstone: boolean;
-  /** For a tombstone that is ordered as a blind write: the origin of the value that it found. */
-  readonly deleted?: Origin | undefined;
-}
-
-export interface Sibling extends SiblingFacts {
-  /** Empty for a tombstone. */
-  readonly value: Buffer;
-  /** What the nodes have added, if the value is a counter. */
-  readonly counter?: Counter | undefined;
-}
-
-export interface Versioned<S extends SiblingFacts> {
-  readonly context: VersionVector;
-  readonly siblings: readonly S[];
-}
-
-export type StoredObject = Versioned<Sibling>;
 export type ObjectVersion = Versioned<SiblingFacts>;
 
 export const EMPTY_OBJECT: StoredObject = { context: EMPTY_VECTOR, siblings: [] };

@@ -13,15 +13,8 @@ import { fromMillis } from './hybrid-clock.ts';
 import { decodeObject, encodeObject, hasOrigins } from './object-format.ts';
 import { originOf, RACE_WINDOW_MS } from './origin.ts';
 import { PlainObject } from './plain-object.ts';
-import {
-  EMPTY_OBJECT,
-  keepLatest,
-  liveSiblings,
-  mergeObjects,
-  type Sibling,
-  type StoredObject,
-  writeSibling,
-} from './siblings.ts';
+import { EMPTY_OBJECT, keepLatest, liveSiblings, mergeObjects, writeSibling } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { outlasts, successorOf, type WriteOrder } from './successor.ts';
 
 const START_MS = 1_800_000_000_000;

@@ -19,7 +19,8 @@ import {
   type Origin,
   originAfter,
 } from './origin.ts';
-import { latestOf, type Sibling, type StoredObject } from './siblings.ts';
+import { latestOf } from './siblings.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { covers, type VersionVector } from './version-vector.ts';
 
 /**

@@ -4,17 +4,18 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
+import { readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
+import { type BackupReport, backUp } from '../admin/backup/backup-run.ts';
+import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
+import type { HttpFlags } from '../admin/http-request.ts';
+import { Progress } from '../admin/progress.ts';
 import { messageOf } from '../base/errors.ts';
 import { sizeText } from '../base/size-text.ts';
+import { badOption } from '../config/bad-option.ts';
+import { restrictToOwner } from '../daemon/private-directory.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
-import { readBackups, withoutSecrets } from './backup/backup-directory.ts';
-import { type BackupReport, backUp } from './backup/backup-run.ts';
-import { ClusterCopies } from './backup/cluster-copies.ts';
-import { badOption } from './config/node-setting.ts';
-import { restrictToOwner } from './directory/private-directory.ts';
-import { addHttpOptions, type HttpFlags } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { printData, printJson, printNote } from './output.ts';
-import { Progress } from './progress.ts';
 
 const HELP = `
 Examples:

@@ -4,9 +4,9 @@
 // as many join or leave as --nodes says.
 
 import type { Command } from 'commander';
-import { memoryAvailable, memoryFrom, memoryWithin } from './config/node-config.ts';
-import { checkSettings, DevCluster } from './dev-cluster.ts';
-import { type FoundNodes, foundNodes, refuseOthers, withDeletedNodes } from './dev-data.ts';
+import { memoryAvailable, memoryFrom, memoryWithin } from '../config/node-config.ts';
+import { checkSettings, DevCluster } from './dev/dev-cluster.ts';
+import { type FoundNodes, foundNodes, refuseOthers, withDeletedNodes } from './dev/dev-data.ts';
 import {
   checkPorts,
   type DevLayoutOptions,
@@ -15,7 +15,7 @@ import {
   eraseOthers,
   makeDirectories,
   numberOfNode,
-} from './dev-layout.ts';
+} from './dev/dev-layout.ts';
 import { type Column, printData, printJson, styled, textTable } from './output.ts';
 
 const HELP = `

@@ -2,6 +2,7 @@
 
 import { stat } from 'node:fs/promises';
 import type { Command } from 'commander';
+import { badOption } from '../config/bad-option.ts';
 import type { Log } from '../host/host.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import {
@@ -9,7 +10,6 @@ import {
   type DirectoryFinding,
   type DirectoryReport,
 } from '../storage/directory-check.ts';
-import { badOption } from './config/node-setting.ts';
 import { EXIT } from './exit-code.ts';
 import { printData, printJson, styled } from './output.ts';
 

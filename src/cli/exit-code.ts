@@ -1,7 +1,8 @@
 // The exit codes of commands. Scripts depend on them, so the numbers never change.
 
 import { constants } from 'node:os';
-import { type ErrorCode, hasCode, KvorumError } from '../base/errors.ts';
+import { NodeRefusal } from '../admin/node-refusal.ts';
+import { type ErrorCode, hasCode } from '../base/errors.ts';
 
 export const EXIT = {
   ok: 0,
@@ -25,9 +26,6 @@ export const EXIT_CODES_HELP = `Exit codes:
 export function exitCodeOfSignal(signal: NodeJS.Signals): number {
   return 128 + constants.signals[signal];
 }
-
-/** An error that a node answered, as opposed to a node that did not answer. */
-export class NodeRefusal extends KvorumError {}
 
 const USAGE: readonly ErrorCode[] = ['BAD_OPTION', 'LEVEL_IMPOSSIBLE', 'NO_SUCH_KEYSPACE'];
 const UNHEALTHY: readonly ErrorCode[] = ['NOT_ENOUGH_REPLICAS', 'NO_ANSWER'];

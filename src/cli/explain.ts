@@ -1,9 +1,10 @@
 // `kvorum explain KEY` shows what each replica has of a key, and why a read answers as it does.
 
 import type { Command } from 'commander';
+import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import type { Explanation } from '../node/store.ts';
 import { explanationText } from '../server/explanation-text.ts';
-import { addHttpOptions, fetchJson, type HttpFlags } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { printData, printJson } from './output.ts';
 
 const HELP = `

@@ -1,15 +1,15 @@
 // `kvorum export` writes all keys of a cluster as lines of JSON: see docs/moving.md for their form.
 
 import type { Command } from 'commander';
+import { durationText, keysText, Progress } from '../admin/progress.ts';
+import { listKeyspaces, readKeyspace } from '../admin/transfer/cluster-reader.ts';
+import { ExportOutput } from '../admin/transfer/export-output.ts';
+import { lineOf } from '../admin/transfer/json-entries.ts';
 import { assert } from '../base/assert.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { exitCodeOfSignal } from './exit-code.ts';
 import { addKeyOptions, destinationIn, type KeyFlags } from './key-command.ts';
-import { listKeyspaces, readKeyspace } from './moving/cluster-reader.ts';
-import { ExportOutput } from './moving/export-output.ts';
-import { lineOf } from './moving/json-entries.ts';
 import { printJson, printNote } from './output.ts';
-import { durationText, keysText, Progress } from './progress.ts';
 
 const HELP = `
 Examples:

@@ -4,28 +4,29 @@
 
 import { createSecureContext } from 'node:tls';
 import type { Command } from 'commander';
+import { numberText, Progress } from '../admin/progress.ts';
+import type { Entry } from '../admin/transfer/entry.ts';
+import { EntryWriter, type Outcome } from '../admin/transfer/entry-writer.ts';
+import { readFileSource } from '../admin/transfer/file-source.ts';
+import { ImportPlan, isGone } from '../admin/transfer/import-plan.ts';
+import { ImportReport } from '../admin/transfer/import-report.ts';
+import { ImportTarget } from '../admin/transfer/import-target.ts';
+import { writeLibraries } from '../admin/transfer/library-writer.ts';
+import { readLiveSource } from '../admin/transfer/redis-source.ts';
+import { SourceContent } from '../admin/transfer/source-content.ts';
+import { isUrl, parseSourceUrl } from '../admin/transfer/source-url.ts';
+import { findSurplusKeys, type Surplus } from '../admin/transfer/surplus-keys.ts';
+import { authorities } from '../admin/trusted-certificates.ts';
 import { messageOf } from '../base/errors.ts';
 import type { TlsTrust } from '../client/resp-connection.ts';
+import { badOption } from '../config/bad-option.ts';
+import { timeoutMsIn } from '../config/node-setting.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { bytesOf, readAuthorities } from '../host/tls-files.ts';
-import { authorities } from './authorities.ts';
-import { badOption, timeoutMsIn } from './config/node-setting.ts';
 import { EXIT, exitCodeOfSignal } from './exit-code.ts';
+import { printDryRun, printResult } from './import-summary.ts';
 import { addKeyOptions, destinationIn, type KeyFlags } from './key-command.ts';
-import type { Entry } from './moving/entry.ts';
-import { EntryWriter, type Outcome } from './moving/entry-writer.ts';
-import { readFileSource } from './moving/file-source.ts';
-import { ImportPlan, isGone } from './moving/import-plan.ts';
-import { ImportReport } from './moving/import-report.ts';
-import { printDryRun, printResult } from './moving/import-summary.ts';
-import { ImportTarget } from './moving/import-target.ts';
-import { writeLibraries } from './moving/library-writer.ts';
-import { readLiveSource } from './moving/redis-source.ts';
-import { SourceContent } from './moving/source-content.ts';
-import { isUrl, parseSourceUrl } from './moving/source-url.ts';
-import { findSurplusKeys, type Surplus } from './moving/surplus-keys.ts';
 import { printNote } from './output.ts';
-import { numberText, Progress } from './progress.ts';
 
 const HELP = `
 Examples:

@@ -2,17 +2,18 @@
 // errors.
 
 import { type Command, Option } from 'commander';
+import { loginFrom, withoutLogin } from '../admin/login.ts';
+import { NodeRefusal } from '../admin/node-refusal.ts';
+import { redisUrl, withGuess } from '../admin/node-urls.ts';
+import { addCaOption, authorities } from '../admin/trusted-certificates.ts';
 import { ERROR_CODES, type ErrorCode, KvorumError } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
 import { destinationOf } from '../client/node-url.ts';
 import { ReplyError, type RespValue } from '../client/reply-parser.ts';
 import { isLoginError, loginRefused, RespConnection } from '../client/resp-connection.ts';
+import { badOption } from '../config/bad-option.ts';
+import { timeoutMsIn } from '../config/node-setting.ts';
 import { LEVEL_NAMES } from '../node/store.ts';
-import { addCaOption, authorities } from './authorities.ts';
-import { badOption, timeoutMsIn } from './config/node-setting.ts';
-import { NodeRefusal } from './exit-code.ts';
-import { loginFrom, withoutLogin } from './login.ts';
-import { redisUrl, withGuess } from './node-urls.ts';
 
 export interface KeyFlags {
   readonly url: string;

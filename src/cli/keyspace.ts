@@ -2,15 +2,17 @@
 
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
+import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
+import { redisUrl } from '../admin/node-urls.ts';
 import { connect } from '../client/kvorum-client.ts';
+import { badOption } from '../config/bad-option.ts';
+import { ruleOf } from '../config/keyspace-list.ts';
+import { mergesOf, nodeConfigs, readConfiguration } from '../config/node-config.ts';
+import { timeoutMsIn } from '../config/node-setting.ts';
+import { guestJobs, triedText, tryMerges } from '../daemon/merge-candidates.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { isPlainDatabase, type Keyspace } from '../node/store.ts';
-import { ruleOf } from './config/keyspace-list.ts';
-import { mergesOf, nodeConfigs, readConfiguration } from './config/node-config.ts';
-import { badOption, timeoutMsIn } from './config/node-setting.ts';
-import { addHttpOptions, fetchJson, type HttpFlags } from './http-command.ts';
-import { guestJobs, triedText, tryMerges } from './merge-candidates.ts';
-import { redisUrl } from './node-urls.ts';
+import { addHttpOptions } from './http-options.ts';
 import { type Column, printData, printJson, textTable } from './output.ts';
 
 const HELP = `

@@ -8,9 +8,9 @@ import { enableCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { Command, CommanderError } from 'commander';
 import { KvorumError } from '../base/errors.ts';
-import { KVORUM_VERSION } from '../server/resp/server-state.ts';
-import { badOption } from './config/node-setting.ts';
-import { adviseOnRedisSetting } from './config/redis-settings.ts';
+import { badOption } from '../config/bad-option.ts';
+import { adviseOnRedisSetting } from '../config/redis-settings.ts';
+import { KVORUM_VERSION } from '../server/resp/protocol/versions.ts';
 import { EXIT, EXIT_CODES_HELP, exitCodeOf } from './exit-code.ts';
 import { printError } from './output.ts';
 
@@ -64,7 +64,7 @@ const COMMANDS: readonly CommandRow[] = [
   {
     name: 'config',
     summary: 'check a configuration file before a node starts with it',
-    load: async () => (await import('./config/config-check.ts')).defineConfig,
+    load: async () => (await import('./config-check.ts')).defineConfig,
   },
   {
     name: 'doctor',

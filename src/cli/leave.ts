@@ -1,8 +1,9 @@
 // `kvorum leave` lets a node leave its cluster: its slots move to the others, then it may stop.
 
 import type { Command } from 'commander';
+import { deleteJson, fetchJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
 import type { MemberReport, TopologyReport } from '../node/store.ts';
-import { addHttpOptions, deleteJson, fetchJson, type HttpFlags, queryOf } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { movesText, waitLines } from './moves-text.ts';
 import { printData, printJson, printNote } from './output.ts';
 

@@ -2,17 +2,11 @@
 // --cancel it takes back a change whose slots are still on their way.
 
 import type { Command } from 'commander';
+import { deleteJson, fetchJson, type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
 import { sizeText } from '../base/size-text.ts';
+import { badOption } from '../config/bad-option.ts';
 import type { ChangeIdea, MemberReport, MovePreview, TopologyReport } from '../node/store.ts';
-import { badOption } from './config/node-setting.ts';
-import {
-  addHttpOptions,
-  deleteJson,
-  fetchJson,
-  type HttpFlags,
-  queryOf,
-  sendJson,
-} from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { durationText } from './moves-text.ts';
 import { printData, printJson } from './output.ts';
 

@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers';
 import { type Command, Option } from 'commander';
 import { escapeControls } from '../base/byte-text.ts';
 import { parseWritten } from '../client/kv-reply.ts';
-import { durationMs } from './config/node-setting.ts';
+import { durationMs } from '../config/node-setting.ts';
 import { EXIT } from './exit-code.ts';
 import {
   addKeyOptions,

@@ -2,8 +2,9 @@
 // members.
 
 import type { Command } from 'commander';
+import { type HttpFlags, postJson, queryOf } from '../admin/http-request.ts';
 import type { TopologyReport } from '../node/store.ts';
-import { addHttpOptions, type HttpFlags, postJson, queryOf } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { printData, printJson } from './output.ts';
 
 const HELP = `

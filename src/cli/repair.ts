@@ -2,10 +2,11 @@
 // background.
 
 import type { Command } from 'commander';
+import { fetchJson, type HttpFlags, postJson } from '../admin/http-request.ts';
 import { sizeText } from '../base/size-text.ts';
 import type { NamedRepair } from '../node/store.ts';
 import { EXIT } from './exit-code.ts';
-import { addHttpOptions, fetchJson, type HttpFlags, postJson } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const HELP = `

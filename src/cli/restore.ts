@@ -1,20 +1,25 @@
 // `kvorum restore` writes a backup into a cluster, and lists and checks backups.
 
 import type { Command } from 'commander';
-import { sizeText } from '../base/size-text.ts';
-import { type Manifest, readBackups, withoutSecrets } from './backup/backup-directory.ts';
-import { ClusterCopies } from './backup/cluster-copies.ts';
-import { describeRestored, listOmitted, restoreDefinitions } from './backup/restore-definitions.ts';
+import { type Manifest, readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
+import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
+import {
+  describeRestored,
+  listOmitted,
+  restoreDefinitions,
+} from '../admin/backup/restore-definitions.ts';
 import {
   checkFiles,
   describeDropped,
   type RestoredKeyspace,
   restore,
-} from './backup/restore-run.ts';
-import { printKeyspaces } from './backup/saved-keyspaces.ts';
-import { badOption } from './config/node-setting.ts';
+} from '../admin/backup/restore-run.ts';
+import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
+import type { HttpFlags } from '../admin/http-request.ts';
+import { sizeText } from '../base/size-text.ts';
+import { badOption } from '../config/bad-option.ts';
 import { EXIT } from './exit-code.ts';
-import { addHttpOptions, type HttpFlags } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { type Column, printData, printJson, printNote, textTable } from './output.ts';
 
 const HELP = `

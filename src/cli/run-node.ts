@@ -9,62 +9,23 @@
 // An uncaught error ends the process with exit code 1. A node in an unknown state is worse than one
 // that restarts, and the restart is well tested.
 
-import { hostname } from 'node:os';
-import type { UserRecord } from '../access/user.ts';
-import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
-import { splitAddress } from '../base/ids.ts';
+import { messageOf } from '../base/errors.ts';
+import type { NodeConfig } from '../config/node-config.ts';
+import { NodeProcess } from '../daemon/node-process.ts';
 import { governMainHeap } from '../host/heap-governor.ts';
-import type { Disk, Host, Log, LogFields } from '../host/host.ts';
+import type { Log, LogFields } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
-import { openNodeDisk } from '../host/node-disk.ts';
-import { nodeJobs } from '../host/node-jobs.ts';
-import { type NodeLog, nodeLog } from '../host/node-log.ts';
-import { nodeRandom } from '../host/node-random.ts';
-import { type NodeSecurity, openSecurity } from '../host/security.ts';
+import { nodeLog } from '../host/node-log.ts';
+import { openSecurity } from '../host/security.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
-import { tcpNetwork } from '../host/tcp-network.ts';
-import { FILTERED_JOBS } from '../node/expiry/filtered-jobs.ts';
-import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.ts';
-import type { ScalingOptions } from '../node/machines.ts';
-import { type Node, startNode } from '../node/node.ts';
-import type { ClusterWarning } from '../node/store.ts';
-import { type HttpServer, startHttpServer } from '../server/http/http-server.ts';
-import type { Stage } from '../server/http/node-view.ts';
-import { type RespServer, startRespServer } from '../server/resp/resp-server.ts';
-import { readIdentity } from '../storage/open-engine.ts';
-import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
-import { DEV_NAME, nodeIdOf, USUAL_NAME } from './config/member-list.ts';
-import type { NodeConfig } from './config/node-config.ts';
-import { makePrivate } from './directory/private-directory.ts';
-import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './directory/set-aside.ts';
-import { EXIT, exitCodeOfSignal, NodeRefusal } from './exit-code.ts';
-import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
-import { guestJobs, tryMerges } from './merge-candidates.ts';
-import { accessControlOf, applyUserSettings, type NodeAccess } from './node-access.ts';
+import { EXIT, exitCodeOfSignal } from './exit-code.ts';
 import { printData, printJson } from './output.ts';
-import { MachineDriver } from './scaling/machine-driver.ts';
-import { StartingStore } from './starting-store.ts';
 
 export interface RunOptions {
   readonly asJson: boolean;
   /** Stop when the IPC channel to the parent closes, so that `kvorum dev` leaves no orphans. */
   readonly stopsWithParent: boolean;
 }
-
-/**
- * How long a node waits for the other members before it serves. Serving earlier would show clients
- * gaps in the ring where members are alive. Since a member may be down, a quorum for every slot
- * suffices after the first time; after the second the node serves those slots that have a quorum.
- */
-const EVERYBODY_WAIT_MS = 2_000;
-const QUORUM_WAIT_MS = 5_000;
-const POLL_MS = 10;
-
-/** What clients without TLS are told where it is required. */
-const PLAIN_REDIS = '-ERR this port speaks TLS: use rediss://, or --tls with redis-cli\r\n';
-const PLAIN_HTTP =
-  'HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n' +
-  'This port speaks TLS: use https://.\n';
 
 /** Resolves when a signal has stopped the node; rejects if it could not start. */
 export async function runNode(config: NodeConfig, options: RunOptions): Promise<void> {
@@ -99,258 +60,6 @@ export async function runNode(config: NodeConfig, options: RunOptions): Promise<
   } finally {
     security.close();
   }
-}
-
-class NodeProcess {
-  #stage: Exclude<Stage, 'suspended'> = 'starting';
-  readonly #rejoinDue = Promise.withResolvers<Rejoin>();
-  /** Whether the node had keys, users or functions when its servers were closed. */
-  #hadData = true;
-  #directoryWarnings: () => ClusterWarning[] = () => [];
-  readonly #config: NodeConfig;
-  readonly #log: NodeLog;
-  readonly #security: NodeSecurity;
-  readonly #host: Omit<Host, 'disk'>;
-  readonly #store: StartingStore;
-  #resp: RespServer | undefined;
-  #http: HttpServer | undefined;
-
-  constructor(config: NodeConfig, log: NodeLog, security: NodeSecurity) {
-    const clock = nodeClock();
-    this.#config = config;
-    this.#log = log;
-    this.#security = security;
-    const jobs = nodeJobs({ directory: config.dataDirectory, modules: FILTERED_JOBS });
-    const guests = guestJobs();
-    const network = tcpNetwork({ log, security });
-    this.#host = { clock, log, random: nodeRandom(), network, jobs, guests };
-    this.#store = new StartingStore(config.topology, config.member, () => clock.wallMs());
-  }
-
-  get stage(): Stage {
-    return this.#store.node?.foreignClusters.isSuspended ? 'suspended' : this.#stage;
-  }
-
-  /** Resolves if the node must be closed, to rejoin its cluster with an empty directory. */
-  get rejoinDue(): Promise<Rejoin> {
-    return this.#rejoinDue.promise;
-  }
-
-  /** Call this after close(). The next open() completes it. */
-  async beginRejoin(rejoin: Rejoin): Promise<void> {
-    const disk = await openNodeDisk(this.#config.dataDirectory);
-    const folder = nameSetAsideFolder(this.#host.clock.wallMs(), this.#hadData);
-    await beginRejoin({ disk }, rejoin, folder);
-  }
-
-  /**
-   * Checks the merge functions and ports first: if one cannot be used, nothing is written to disk.
-   */
-  async open(): Promise<void> {
-    const { topology, dataDirectory } = this.#config;
-    const { antiEntropyMs, moveBytesPerSecond, relieveAfterMs } = this.#config;
-    const { gossip, peerBind, storage } = this.#config;
-    const merges = topology.keyspaces.flatMap(({ merge }) => merge ?? []);
-    await tryMerges(this.#host.guests, merges);
-    const access = await accessControlOf(this.#config, {
-      clock: this.#host.clock,
-      log: this.#log,
-      running: () => this.#store.node,
-    });
-    await this.#startServers(access);
-    try {
-      const disk = await openNodeDisk(dataDirectory);
-      const moveFiles = fileMoverFor(dataDirectory);
-      await finishRejoin({ disk, log: this.#log }, this.#config.member.id, moveFiles);
-      const { placed, self, clusterUuid } = await this.#ownTopology(disk);
-      const scaling = this.#scaling();
-      const pace = { antiEntropyMs, moveBytesPerSecond, relieveAfterMs, scaling };
-      const { servers } = this.#store;
-      const onUsers = (users: readonly UserRecord[]) => access.follow(users);
-      const { isListed, join, member, sizeLimit } = this.#config;
-      const { clientAddress, httpAddress, peerAddress } = member;
-      const isTold = isListed || join.length > 0;
-      const addresses = isTold ? { clientAddress, httpAddress, peerAddress } : undefined;
-      const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
-      const onRejoin = this.#rejoinDue.resolve;
-      const options = { ...parts, clusterUuid, servers, onUsers, onRejoin, ...pace };
-      const node = await startNode({ ...this.#host, disk }, options);
-      await this.#inspectDirectory();
-      this.#warnOfPlace(node);
-      this.#warnOfList(node);
-      this.#store.node = node;
-      findMembers(this.#config, node, () => this.#stage === 'stopping').catch((error) => {
-        this.#log.warn('members not searched for', { why: messageOf(error) });
-      });
-      applyUserSettings(access, this.#log);
-    } catch (error) {
-      throw await explainForeignDirectory(error, this.#config);
-    }
-  }
-
-  async #inspectDirectory(): Promise<void> {
-    const { dataDirectory, member } = this.#config;
-    await makePrivate(dataDirectory, this.#log);
-    this.#directoryWarnings = await watchSetAside(dataDirectory, member.name);
-    for (const { message } of this.#directoryWarnings()) {
-      this.#log.warn('data set aside', { why: message });
-    }
-  }
-
-  /** The topology by which the node starts, unless its directory has a later one. */
-  async #ownTopology(disk: Disk) {
-    const { join, member, topology } = this.#config;
-    const { topology: stated, clusterUuid }: JoinedCluster =
-      join.length === 0 ? { topology } : await joinCluster(this.#config, disk, this.#log);
-    const own = stated.members.find(({ name }) => name === member.name) ?? member;
-    return { placed: new PlacedTopology(stated), self: own.id, clusterUuid };
-  }
-
-  /** Copies stand by what the cluster knows, not by what this node was started with. */
-  #warnOfPlace({ topology }: Node): void {
-    const { isListed, member } = this.#config;
-    const known = topology.members.find(({ name }) => name === member.name);
-    const fields = PLACE_FIELDS.filter((field) => known?.[field] !== member[field]);
-    if (isListed || fields.length === 0) return;
-    const differing = fields.map((field) => `${field} ${known?.[field]}, not ${member[field]}`);
-    this.#log.warn('a node keeps its place as long as it has slots', { why: differing.join('; ') });
-  }
-
-  #warnOfList({ topology }: Node): void {
-    const { isListed, topology: stated } = this.#config;
-    if (!isListed || topology.epoch === 1) return;
-    const differences = differencesBetween(stated.members, topology.members);
-    if (differences.length === 0) return;
-    this.#log.warn('the list of members is out of date, and not read', {
-      why: differences.join('; '),
-    });
-  }
-
-  #scaling(): ScalingOptions | undefined {
-    const { scaling } = this.#config;
-    if (scaling === undefined) return undefined;
-    const { rules, provider } = scaling;
-    const parts = { clock: this.#host.clock, log: this.#log };
-    return { rules, machines: provider && new MachineDriver({ provider, ...parts }) };
-  }
-
-  async untilServing(): Promise<void> {
-    const { clock } = this.#host;
-    const openedMs = clock.monotonicMs();
-    while (this.stage === 'starting' && !this.#mayServe(clock.monotonicMs() - openedMs)) {
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
-    }
-    if (this.stage === 'starting') await this.#resp?.info.settings.sync();
-    if (this.stage !== 'starting') return;
-    this.#stage = 'serving';
-    await this.#http?.measure();
-  }
-
-  async close(): Promise<void> {
-    this.#stage = 'stopping';
-    // The timers of a node do not keep the process alive, so this one does until everything is
-    // closed.
-    const awake = setInterval(() => undefined, 1_000);
-    try {
-      await Promise.allSettled([this.#resp?.close(), this.#http?.close()]);
-      const { node } = this.#store;
-      if (node?.foreignClusters.isSuspended) this.#hadData = node.foreignClusters.hasData();
-      await node?.close();
-      await Promise.all([this.#host.jobs.close(), this.#host.guests.close()]);
-    } finally {
-      clearInterval(awake);
-    }
-  }
-
-  #mayServe(waitedMs: number): boolean {
-    const node = this.#store.node;
-    if (node === undefined) return false;
-    const { membersAlive, members, slotsRebuilding } = node.metrics();
-    // In a new cluster the slots are rebuilt as soon as the nodes have compared their empty copies.
-    const isIdentified = node.status().clusterUuid !== undefined;
-    if (membersAlive === members && slotsRebuilding === 0 && isIdentified) return true;
-    if (waitedMs < EVERYBODY_WAIT_MS) return false;
-    if (membersAlive === members) return true;
-    const missing = members - membersAlive;
-    if (node.served().hasQuorum) {
-      this.#host.log.warn('serving while members are missing', { missing });
-      return true;
-    }
-    if (waitedMs < QUORUM_WAIT_MS) return false;
-    this.#host.log.warn('serving without a quorum for every slot', { missing });
-    return true;
-  }
-
-  async #startServers(access: NodeAccess): Promise<void> {
-    const { clientBind, httpBind, member, redirect, notifyKeyspaceEvents } = this.#config;
-    const { clock, random } = this.#host;
-    const log = this.#log;
-    const isReady = () => this.stage !== 'starting';
-    const store = this.#store;
-    const resp = await startRespServer({
-      address: clientBind,
-      store,
-      access,
-      clock,
-      random,
-      log,
-      redirect,
-      notifyKeyspaceEvents,
-      isReady,
-      guard: (server) => this.#security.guardClients(server, PLAIN_REDIS),
-    });
-    this.#resp = resp;
-    const running = (): Node | undefined => store.node;
-    const logLines = () => log.counts();
-    const security = this.#security;
-    const directoryWarnings = () => this.#directoryWarnings();
-    const shown = { running, store, resp, logLines, security, directoryWarnings };
-    const view = { name: member.name, stage: () => this.stage, ...shown };
-    const names = hostNames(this.#config);
-    this.#http = await startHttpServer({
-      address: httpBind,
-      names,
-      view,
-      access,
-      log,
-      guard: (server) => {
-        this.#security.guardClients(server, PLAIN_HTTP, { ALPNProtocols: ['http/1.1'] });
-      },
-    });
-  }
-}
-
-/** What the cluster has decided about its members and the list does not say. */
-function differencesBetween(
-  listed: readonly ClusterMember[],
-  members: readonly ClusterMember[],
-): string[] {
-  const present = members.filter(isPresent);
-  const gone = listed.filter(({ name }) => !present.some((each) => each.name === name));
-  const changed = present.flatMap((member) => {
-    const own = listed.find(({ name }) => name === member.name);
-    if (own === undefined) return [`${member.name} has joined`];
-    const fields = LISTED_FIELDS.filter((field) => own[field] !== member[field]);
-    return fields.map((field) => `${member.name}: ${field} ${member[field]}, not ${own[field]}`);
-  });
-  return [...gone.map(({ name }) => `${name} has left`), ...changed];
-}
-
-const PLACE_FIELDS = ['host', 'rack', 'dataCenter'] as const;
-const LISTED_FIELDS = [
-  ...(['clientAddress', 'httpAddress', 'peerAddress'] as const),
-  ...PLACE_FIELDS,
-  'capacity' as const,
-];
-
-/** All host names for HTTP requests: of this machine, of the members, and those in the settings. */
-function hostNames({ topology, httpNames }: NodeConfig): string[] {
-  const members = topology.members.flatMap((member) => {
-    const { name, host, clientAddress, httpAddress, peerAddress } = member;
-    const addresses = [clientAddress, httpAddress, peerAddress];
-    return [name, host, ...addresses.map((address) => splitAddress(address).host)];
-  });
-  return [hostname(), ...members, ...httpNames];
 }
 
 /**
@@ -396,25 +105,4 @@ function announce({ member, security }: NodeConfig, asJson: boolean): void {
   const s = security.isTlsRequired ? 's' : '';
   if (asJson) printJson({ event: 'ready', node: name, clientAddress, httpAddress, peerAddress });
   else printData(`ready ${name} redis${s}://${clientAddress} http${s}://${httpAddress}\n`);
-}
-
-const FIX =
-  'Keep this directory: it may hold the only copy of its keys. Start it with the list of ' +
-  'members, the cluster name and every n that its cluster began with, or name another directory ' +
-  'with --data. To grow a cluster, let nodes join (docs/growing.md).';
-
-/** Adds the directory and the remedy to a FOREIGN_DIRECTORY error; other errors are unchanged. */
-async function explainForeignDirectory(error: unknown, config: NodeConfig): Promise<unknown> {
-  if (!hasCode(error, 'FOREIGN_DIRECTORY') || error instanceof NodeRefusal) return error;
-  const { dataDirectory, member } = config;
-  const identity = await readIdentity(await openNodeDisk(dataDirectory));
-  const name = [USUAL_NAME, DEV_NAME].find(
-    (each) => nodeIdOf(each, member.name) === identity?.nodeId,
-  );
-  const isNamed = name !== undefined && nodeIdOf(name, member.name) !== member.id;
-  const fix = isNamed
-    ? `It is that of ${member.name} in the cluster "${name}": add --cluster-name ${name}, and ` +
-      'give the members that it began with.'
-    : FIX;
-  return new KvorumError('FOREIGN_DIRECTORY', `${dataDirectory}: ${error.message}`, fix);
 }

@@ -1,9 +1,10 @@
 // `kvorum safe-to-stop` tells a script whether a node may be restarted now, or waits until it may.
 
 import type { Command } from 'commander';
+import { fetchJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
 import type { StopAdvice } from '../node/store.ts';
 import { EXIT } from './exit-code.ts';
-import { addHttpOptions, fetchJson, type HttpFlags, queryOf } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const HELP = `

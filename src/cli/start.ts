@@ -1,8 +1,8 @@
 // `kvorum start` runs one node in the foreground until a signal stops it.
 
 import type { Command } from 'commander';
-import { readNodeConfig } from './config/node-config.ts';
-import { addSettingFlags } from './config/node-setting.ts';
+import { readNodeConfig } from '../config/node-config.ts';
+import { addSettingFlags } from '../config/node-setting.ts';
 
 const HELP = `
 Examples:

@@ -2,11 +2,12 @@
 // nodetool.
 
 import type { Command } from 'commander';
+import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
 import { sizeText } from '../base/size-text.ts';
 import type { StatusPage } from '../server/http/readiness.ts';
 import { EXIT } from './exit-code.ts';
-import { addHttpOptions, fetchJson, type HttpFlags } from './http-command.ts';
+import { addHttpOptions } from './http-options.ts';
 import { movesText, waitLines } from './moves-text.ts';
 import { type Column, printData, printJson, styled, textTable } from './output.ts';
 

@@ -10,21 +10,30 @@ import { hasCode, KvorumError } from '../base/errors.ts';
 import { fanOut } from '../base/fan-out.ts';
 import { badOption, bytesGiven, listGiven, pairsGiven, refuseUnknown } from './argument-checks.ts';
 import { abortable, Cluster } from './cluster.ts';
-import {
-  type Bytes,
-  type CancelSignal,
-  type Context,
-  parseRead,
-  parseWritten,
-  type Read,
-  type Written,
-} from './kv-reply.ts';
+import { type Bytes, parseRead, parseWritten, type Read, type Written } from './kv-reply.ts';
 import { destinationOf } from './node-url.ts';
 import type { RespValue } from './reply-parser.ts';
+import type {
+  Key,
+  KeysOptions,
+  PutOptions,
+  ReadOptions,
+  UpdateOptions,
+  WriteOptions,
+} from './request-options.ts';
 import { KvorumSession, type SessionToken } from './session.ts';
 
 export { type ErrorCode, KvorumError } from '../base/errors.ts';
 export type { Context, Read, Written } from './kv-reply.ts';
+export type {
+  Key,
+  KeysOptions,
+  Level,
+  PutOptions,
+  ReadOptions,
+  UpdateOptions,
+  WriteOptions,
+} from './request-options.ts';
 export type { KvorumSession, SessionToken } from './session.ts';
 
 export interface ConnectOptions {
@@ -45,60 +54,6 @@ export interface ConnectOptions {
    * sign those of the nodes. Default: those that Node.js trusts.
    */
   readonly tls?: { readonly ca?: string | Uint8Array };
-}
-
-/**
- * A key or a value: bytes, or a string, which is stored as UTF-8. Other types are refused with
- * BAD_OPTION.
- */
-export type Key = string | Uint8Array;
-
-/**
- * The consistency level: how many replicas a request waits for. It is a number of replicas
- * anywhere, or one of these names:
- *
- * - one: one replica
- * - quorum: more than half of all replicas
- * - local-quorum: more than half of those in the data center of the node that is asked
- * - each-quorum: more than half of those in every data center
- * - all: all replicas
- */
-export type Level = number | 'one' | 'quorum' | 'local-quorum' | 'each-quorum' | 'all';
-
-export interface ReadOptions {
-  /** The answer must be at least as new as this context: see KvorumSession. */
-  readonly after?: Context;
-  /** Replicas to read from, instead of the keyspace's R. */
-  readonly r?: Level;
-  readonly signal?: CancelSignal;
-}
-
-export type KeysOptions = Pick<ReadOptions, 'signal'>;
-
-export interface WriteOptions {
-  /**
-   * The context of the read that this write replaces. Without it the write replaces the values that
-   * its coordinator knows.
-   */
-  readonly context?: Context;
-  /**
-   * Write only if the key has no value (`absent`), has one (`present`), or was not written since
-   * `context` was read (`unchanged`).
-   */
-  readonly condition?: 'absent' | 'present' | 'unchanged';
-  /** Durable copies to wait for, instead of the keyspace's W. */
-  readonly w?: Level;
-  readonly signal?: CancelSignal;
-}
-
-export interface PutOptions extends WriteOptions {
-  /** Milliseconds until the value expires. */
-  readonly ttlMs?: number;
-}
-
-export interface UpdateOptions extends Omit<PutOptions, 'context' | 'condition'> {
-  /** The most attempts if other clients write to the key at the same time. Default: 20. */
-  readonly attemptsMax?: number;
 }
 
 interface KeyRequest {

@@ -10,7 +10,7 @@
 import { KvorumError } from '../base/errors.ts';
 import { bytesGiven } from './argument-checks.ts';
 import type { Context, Read, Written } from './kv-reply.ts';
-import type { Key, KvorumClient, PutOptions, ReadOptions, WriteOptions } from './kvorum-client.ts';
+import type { Key, PutOptions, ReadOptions, WriteOptions } from './request-options.ts';
 
 /** The state of a session as plain JSON, for a cookie or for another process. */
 export type SessionToken = readonly (readonly [key: string, context: Context])[];
@@ -23,15 +23,22 @@ const KEYS_MAX = 10_000;
 /** So many are forgotten at once: to find the oldest of a map after a removal takes long. */
 const SPARE_MAX = 100;
 
+/** The requests of a client that a session uses. */
+export interface SessionClient {
+  get(key: Key, options: ReadOptions): Promise<Read>;
+  put(key: Key, value: Key, options: PutOptions): Promise<Written>;
+  delete(key: Key, options: WriteOptions): Promise<Written>;
+}
+
 export class KvorumSession {
-  readonly #client: KvorumClient;
+  readonly #client: SessionClient;
   /** Contexts by key in base64; the most recently used key is the last. */
   readonly #contexts: Map<string, Context>;
   /** By key: the last request that is not over. */
   readonly #underWay = new Map<string, Promise<unknown>>();
 
   /** Use KvorumClient.session(). */
-  constructor(client: KvorumClient, token: SessionToken = []) {
+  constructor(client: SessionClient, token: SessionToken = []) {
     this.#client = client;
     this.#contexts = new Map(tokenGiven(token));
   }

@@ -30,9 +30,10 @@ import {
   readBallot,
   writeAccepted,
   writeBallot,
-} from '../replication/protocol/decree-messages.ts';
-import { PURGE_KEYSPACE } from '../replication/replica/purge-watermarks.ts';
-import type { Engine, EngineKey, Put } from '../storage/engine.ts';
+} from '../protocol/consensus-messages.ts';
+import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
+import type { Engine } from '../storage/engine.ts';
+import type { EngineKey, Put } from '../storage/engine-key.ts';
 
 /**
  * The birth of voters that no decree has named: those of the first epoch, which follows from the

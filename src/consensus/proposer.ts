@@ -12,14 +12,15 @@
 
 import { assert } from '../base/assert.ts';
 import type { Clock, Random } from '../host/host.ts';
-import type { Answer, MemberIndex } from '../replication/protocol/cluster-view.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { Answer } from '../protocol/cluster-view.ts';
 import type {
   Accepted,
   Ballot,
   Decree,
   DecreeReply,
   DecreeRequest,
-} from '../replication/protocol/decree-messages.ts';
+} from '../protocol/consensus-messages.ts';
 import { compareBallots, UNKNOWN_BIRTH } from './acceptor.ts';
 
 export interface Voter {

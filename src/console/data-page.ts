@@ -2,6 +2,7 @@
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { dataAddress } from './data-address.ts';
 import { codeOf, countKeys, type KeyName, listKeys } from './key-access.ts';
 import { KeyPage } from './key-page.ts';
 import { askJson, type Keyspace } from './node-api.ts';
@@ -21,11 +22,6 @@ interface Found {
 }
 
 const NOTHING: Found = { keys: [], seen: 0, next: undefined };
-
-/** Of the page of a keyspace, or of a key there; the code of the empty key is empty. */
-export function dataAddress(keyspace: string, code?: string): string {
-  return `#/data/${encodeURIComponent(keyspace)}${code === undefined ? '' : `/${code}`}`;
-}
 
 export function DataPage({ place }: { readonly place: readonly string[] }): ComponentChild {
   const [keyspace = 'default', code] = place;

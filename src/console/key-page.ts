@@ -3,7 +3,7 @@
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import { dataAddress } from './data-page.ts';
+import { dataAddress } from './data-address.ts';
 import {
   deleteKey,
   type Explanation,

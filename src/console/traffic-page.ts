@@ -4,7 +4,7 @@
 import { type ComponentChild, h } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { Chart, type Line } from './chart.ts';
-import { dataAddress } from './data-page.ts';
+import { dataAddress } from './data-address.ts';
 import { codeOf, type KeyName } from './key-access.ts';
 import {
   askAt,

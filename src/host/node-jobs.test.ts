@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { requires } from '../../test/tools.ts';
+import { requires } from '../../test/support/tools.ts';
 import { hasCode } from '../base/errors.ts';
 import { type JobsHost, jobsContract } from './jobs.contract.ts';
 import { nodeClock } from './node-clock.ts';

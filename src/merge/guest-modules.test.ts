@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import { SimWorld } from '../../sim/sim-host.ts';
+import { SimWorld } from '../../sim/world/sim-host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { nodeJobs } from '../host/node-jobs.ts';
 import { type GuestMerge, GuestModules, MERGE_JOBS } from './guest-modules.ts';
-import type { MergeOrder } from './merge-job.ts';
+import type { MergeOrder } from './merge-messages.ts';
 
 const INPUTS = ['["milk"]', '["eggs"]'].map((value, time) => ({ value: Buffer.from(value), time }));
 const UNION = `export const values = 'json';

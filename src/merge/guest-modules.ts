@@ -5,9 +5,9 @@
 
 import { hasCode, messageOf } from '../base/errors.ts';
 import type { Clock, Jobs } from '../host/host.ts';
-import type { LawVerdict } from './laws.ts';
+import type { LawVerdict } from './law-verdict.ts';
 import type { MergeInput } from './merge-function.ts';
-import type { MergeAnswer, MergeOrder } from './merge-job.ts';
+import type { MergeAnswer, MergeOrder } from './merge-messages.ts';
 
 export type GuestMerge = { readonly kind: 'merged'; readonly value: Buffer } | NotMerged;
 

@@ -1,7 +1,8 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { BUILT_IN_FUNCTIONS } from './built-in-functions.ts';
-import { diceFrom, type LawVerdict, lawVerdict, sampleFamilies } from './laws.ts';
+import type { LawVerdict } from './law-verdict.ts';
+import { diceFrom, lawVerdict, sampleFamilies } from './laws.ts';
 import { functionOf } from './module-function.ts';
 
 type Carts = Readonly<Record<string, number>>;

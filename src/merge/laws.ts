@@ -19,30 +19,9 @@ import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Clock, Jobs } from '../host/host.ts';
 import { canonicalJson, isRecord, parseJson } from './canonical-json.ts';
 import { GuestModules } from './guest-modules.ts';
+import type { BrokenLaw, Law, LawVerdict } from './law-verdict.ts';
 import type { MergeFunction, MergeInput } from './merge-function.ts';
 import { badMerge } from './module-function.ts';
-
-export type Law = 'commutative' | 'associative' | 'idempotent';
-
-export type LawVerdict =
-  | { readonly kind: 'lawful'; readonly triedCount: number }
-  | BrokenLaw
-  /** All laws hold, but the function returns `value` for every input and so loses all data. */
-  | { readonly kind: 'constant'; readonly value: string }
-  /** The function throws on a recorded value, or accepts no kind of generated values. */
-  | { readonly kind: 'untried'; readonly why: string };
-
-export interface BrokenLaw {
-  readonly kind: 'broken';
-  readonly law: Law;
-  /**
-   * The values a, b and, for the associative law, c. This and the two results are shortened for
-   * messages.
-   */
-  readonly values: readonly string[];
-  readonly left: string;
-  readonly right: string;
-}
 
 /** Number of random triples that are checked per family, in addition to all pairs. */
 const TRIPLES_PER_FAMILY = 300;

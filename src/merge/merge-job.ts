@@ -5,22 +5,10 @@
 import { KvorumError, lineOf, messageOf } from '../base/errors.ts';
 import type { Disk } from '../host/host.ts';
 import { BUILT_IN_FUNCTIONS } from './built-in-functions.ts';
-import { diceFrom, type LawVerdict, lawVerdict, sampleFamilies } from './laws.ts';
+import { diceFrom, lawVerdict, sampleFamilies } from './laws.ts';
 import { type MergeFunction, type MergeInput, mergeAll } from './merge-function.ts';
+import type { MergeAnswer, MergeOrder } from './merge-messages.ts';
 import { badMerge, functionOf } from './module-function.ts';
-
-/** `module` is the URL of a module or the name of a built-in function. */
-export type MergeOrder =
-  | { readonly kind: 'load'; readonly module: string }
-  | { readonly kind: 'merge'; readonly module: string; readonly inputs: readonly MergeInput[] }
-  | { readonly kind: 'try'; readonly module: string; readonly recorded: readonly Uint8Array[] };
-
-export type MergeAnswer =
-  | { readonly kind: 'loaded' }
-  | { readonly kind: 'merged'; readonly value: Uint8Array }
-  | { readonly kind: 'tried'; readonly verdict: LawVerdict }
-  /** The module threw during the merge. */
-  | { readonly kind: 'failed'; readonly why: string };
 
 /** Fixed, so that every node checks the same values and refuses the same functions. */
 const SEED = 1;

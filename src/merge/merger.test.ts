@@ -2,10 +2,10 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimWorld } from '../../sim/sim-host.ts';
+import { SimWorld } from '../../sim/world/sim-host.ts';
 import type { Dot } from '../causality/dot.ts';
 import type { GuestMerge } from './guest-modules.ts';
-import type { MergeOrder } from './merge-job.ts';
+import type { MergeOrder } from './merge-messages.ts';
 import { MergeCache, Merger, type Merging } from './merger.ts';
 
 const LIMIT_MS = 100;

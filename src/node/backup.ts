@@ -3,18 +3,18 @@
 // it has worked.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
+import type { ReplicationContext } from '../replication/replica/context.ts';
 import {
   type CopiesPage,
   type CopiesRequest,
   QuorumCopies,
-} from '../replication/backup/quorum-copies.ts';
+} from '../replication/scan/quorum-copies.ts';
 import {
   type Restored,
   type RestoreOrder,
   Restorer,
   type Write,
-} from '../replication/backup/restorer.ts';
-import type { ReplicationContext } from '../replication/context.ts';
+} from '../replication/scan/restorer.ts';
 import type { Ask } from '../replication/tombstone-gc/purge-round.ts';
 
 /** Pause while this node refuses requests of clients. */

@@ -8,8 +8,9 @@ import {
   SLOT_COUNT,
   type Slot,
 } from '../base/ids.ts';
-import { coordinators, type MemberIndex } from '../replication/protocol/cluster-view.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import { coordinators } from '../protocol/cluster-view.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
 import type { ClusterMember } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import {

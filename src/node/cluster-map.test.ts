@@ -9,7 +9,7 @@ import {
   DEFAULT_KEYSPACE,
   type Keyspace,
   SIBLINGS_KEYSPACE,
-} from '../replication/protocol/keyspace.ts';
+} from '../protocol/keyspace.ts';
 import { copyWarnings } from './cluster-warnings.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 

@@ -15,8 +15,10 @@ import type { VectorEntry, VersionVector } from '../causality/version-vector.ts'
 import type { Clock, Random } from '../host/host.ts';
 import { Gossip } from '../membership/gossip.ts';
 import type { GossipPreset } from '../membership/gossip-preset.ts';
-import type { ClusterView, MemberIndex, OtherSide } from '../replication/protocol/cluster-view.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { ClusterView, OtherSide } from '../protocol/cluster-view.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import { clusterTagOf } from '../protocol/wire.ts';
 import {
   type Addresses,
   type ClusterMember,
@@ -26,7 +28,6 @@ import {
 } from '../topology/topology.ts';
 import { CommonTime } from './common-time.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
-import { clusterTagOf } from './wire.ts';
 
 export interface ClusterMapOptions {
   readonly topology: PlacedTopology;
@@ -116,7 +117,7 @@ export class ClusterMap implements ClusterView {
 
   /**
    * Records where a member is that has moved: this node, or one that said so itself. The cluster
-   * decides it later (relocation.ts), which it can only when its voters have found each other.
+   * decides it later (address-updater.ts), which it can only when its voters have found each other.
    */
   foundAt(member: MemberIndex, to: Partial<Addresses>): void {
     const known = this.topology.members[member];

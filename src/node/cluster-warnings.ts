@@ -1,12 +1,8 @@
 // Finds the problems that an operator should know about although requests are still served: wrong
 // clocks, keyspaces that differ between nodes, and missing replicas.
 
-import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
-import {
-  isPlainDatabase,
-  type Keyspace,
-  keyspaceNumbered,
-} from '../replication/protocol/keyspace.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import { isPlainDatabase, type Keyspace, keyspaceNumbered } from '../protocol/keyspace.ts';
 import type { PlacedTopology } from '../topology/topology.ts';
 import { memberStatus } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';

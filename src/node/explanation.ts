@@ -4,10 +4,10 @@
 import type { Slot } from '../base/ids.ts';
 import { type Dot, incarnationOf, nodeNumberOf } from '../causality/dot.ts';
 import { millisOf } from '../causality/hybrid-clock.ts';
-import type { SiblingFacts } from '../causality/siblings.ts';
+import type { SiblingFacts } from '../causality/stored-object.ts';
 import { CUT, type VectorEntry } from '../causality/version-vector.ts';
-import type { Fate, KeyExplanation, ReplicaReport } from '../replication/explain.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import type { Fate, KeyExplanation, ReplicaReport } from '../replication/scan/explain.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 export interface Explanation {

@@ -4,12 +4,11 @@
 import type { Clock, Log, Timer } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
 import type { GossipMessage, Load } from '../membership/gossip-message.ts';
-import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
 import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { clusterWarnings } from './cluster-warnings.ts';
-import type { MemberHealth } from './status.ts';
-import type { ClusterWarning } from './store.ts';
+import type { ClusterWarning, MemberHealth } from './status.ts';
 
 /** Interval at which the cluster is checked for warnings to log. */
 const WARNINGS_MS = 5_000;

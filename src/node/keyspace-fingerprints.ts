@@ -3,8 +3,8 @@
 import { crc32 } from '../base/checksum.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { Stamp } from '../membership/gossip-message.ts';
-import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
-import { isPlainDatabase, type Keyspace } from '../replication/protocol/keyspace.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import { isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 
 const FIRST_MARKER = NODE_NUMBER_MAX + 1;
 const NONE: readonly number[] = [];

@@ -2,18 +2,18 @@
 // text only when a scraper asks for them.
 
 import type { MergeCounters } from '../merge/merger.ts';
-import type { Admission } from '../replication/admission.ts';
-import type { SyncState } from '../replication/anti-entropy/anti-entropy.ts';
-import type { ComparisonCounters } from '../replication/anti-entropy/comparison.ts';
 import type { FastPathCounters } from '../replication/batch/fast-path-counters.ts';
-import type { HedgeCounters } from '../replication/read/hedger.ts';
-import type { ReadCounters } from '../replication/read/quorum-reader.ts';
+import type { Admission } from '../replication/load/admission.ts';
+import type { HedgeCounters } from '../replication/quorum/hedger.ts';
+import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';
+import type { SyncState } from '../replication/repair/anti-entropy.ts';
+import type { ComparisonCounters } from '../replication/repair/comparison.ts';
 import type { ObjectCounters } from '../replication/replica/copy-writer.ts';
-import type { HintCounters, PendingHints } from '../replication/replica/hint-book.ts';
+import type { HintCounters, PendingHints } from '../replication/replica/hint-store.ts';
 import type { PurgeCounters } from '../replication/tombstone-gc/eraser.ts';
 import type { EngineStats } from '../storage/engine.ts';
-import type { PeerCounters } from './remote-peers.ts';
 import type { MemberHealth } from './store.ts';
+import type { PeerCounters } from './transport/remote-peers.ts';
 
 export interface NodeMetrics {
   readonly gets: OutcomeCounts<'found' | 'missing' | 'no-answer' | 'error'>;

@@ -3,12 +3,12 @@
 import type { UserRecord } from '../access/user.ts';
 import type { Address, ClusterUuid, NodeId } from '../base/ids.ts';
 import type { GossipPresetName } from '../membership/gossip-preset.ts';
-import type { SizeLimit } from '../replication/protocol/size-limit.ts';
-import type { HintLimits } from '../replication/replica/hint-book.ts';
+import type { SizeLimit } from '../protocol/size-limit.ts';
+import type { HintLimits } from '../replication/replica/hint-store.ts';
 import type { EngineOptions } from '../storage/open-engine.ts';
 import type { Addresses, PlacedTopology } from '../topology/topology.ts';
+import type { ScalingOptions } from './control/machines.ts';
 import type { Rejoin } from './identity/rejoin.ts';
-import type { ScalingOptions } from './machines.ts';
 import type { ServerLink } from './server-link.ts';
 
 export interface NodeOptions {

@@ -15,32 +15,34 @@ import type { DiskSpace, Host } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
 import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import { answerOf, type Peers } from '../protocol/cluster-view.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import { TurnBatches } from '../replication/batch/turn-batches.ts';
+import { Coordinator } from '../replication/coordinator/coordinator.ts';
+import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
+import { SizeLimits } from '../replication/eviction/size-limits.ts';
 import {
   Admission,
   carriedBytesOf,
   transactionBytes,
   valueBytesOf,
-} from '../replication/admission.ts';
-import { TurnBatches } from '../replication/batch/turn-batches.ts';
-import type { ReplicaContext, ReplicationContext } from '../replication/context.ts';
-import { Coordinator } from '../replication/coordinator.ts';
-import { DamageHealer } from '../replication/damage-healer.ts';
-import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
-import { SizeLimits } from '../replication/eviction/size-limits.ts';
-import { explainKey } from '../replication/explain.ts';
-import { HintDelivery } from '../replication/hint-delivery.ts';
-import { countKeys, keyFigures, listKeys } from '../replication/key-listing.ts';
-import { answerOf, type MemberIndex, type Peers } from '../replication/protocol/cluster-view.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
-import type { PendingHints } from '../replication/replica/hint-book.ts';
+} from '../replication/load/admission.ts';
+import { SlotTraffic } from '../replication/load/slot-traffic.ts';
+import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
+import { DamageHealer } from '../replication/repair/corruption-repair.ts';
+import { HintDelivery } from '../replication/repair/hint-delivery.ts';
+import type { ReplicationContext } from '../replication/replica/context.ts';
+import type { PendingHints } from '../replication/replica/hint-store.ts';
 import { Replica } from '../replication/replica/replica.ts';
+import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { Responder } from '../replication/responder.ts';
-import { SlotTraffic } from '../replication/slot-traffic.ts';
+import { explainKey } from '../replication/scan/explain.ts';
+import { countKeys, keyFigures, listKeys } from '../replication/scan/key-listing.ts';
 import { FlushMember, flushKeyspace } from '../replication/tombstone-gc/flush-round.ts';
 import type { Ask } from '../replication/tombstone-gc/purge-round.ts';
 import { RoundMember } from '../replication/tombstone-gc/round-member.ts';
 import { TombstoneCollector } from '../replication/tombstone-gc/tombstone-collector.ts';
-import { GrowingEdits } from '../replication/write/growing-edits.ts';
 import { slotOf } from '../ring/slot.ts';
 import { openEngine } from '../storage/open-engine.ts';
 import type { AgreedTopology, PlacedTopology } from '../topology/topology.ts';
@@ -48,24 +50,24 @@ import { Backup } from './backup.ts';
 import { LiveClusterInfo, memberHealth } from './cluster-info.ts';
 import { ClusterMap, notAMember } from './cluster-map.ts';
 import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
-import { ControlPlane } from './control-plane.ts';
+import { ControlPlane } from './control/control-plane.ts';
+import type { Outcome } from './control/controller.ts';
+import type { ChangeOutcome, MemberChanges } from './control/member-changes.ts';
+import type { ScaleReport } from './control/scaler.ts';
+import { StopReservations } from './control/stop-reservations.ts';
+import { TopologyFollower } from './control/topology-follower.ts';
 import { startExpiryHorizon } from './expiry/expiry-horizon.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
 import { type Burden, GossipAgent } from './gossip-agent.ts';
-import { Healing } from './healing.ts';
 import { ClusterIdentity } from './identity/cluster-identity.ts';
 import { ForeignClusters } from './identity/foreign-clusters.ts';
-import type { ChangeOutcome, MemberChanges } from './member-changes.ts';
 import type { NodeMetrics } from './metrics.ts';
 import type { NodeOptions } from './node-options.ts';
-import { RemotePeers } from './remote-peers.ts';
+import { Healing } from './repair-scheduler.ts';
 import { RequestMeter } from './request-meter.ts';
-import type { ScaleReport } from './scaler.ts';
 import { type ServedRequests, servedRequests } from './served-requests.ts';
 import { ServerLink } from './server-link.ts';
 import type { ClusterInfo, ClusterStatus } from './status.ts';
-import type { Outcome } from './steward.ts';
-import { StopReservations } from './stop-reservations.ts';
 import type {
   ChangeLibraries,
   ClusterWarning,
@@ -80,7 +82,7 @@ import type {
   WriteRequest,
 } from './store.ts';
 import { baseContext, followedTopology, loadContext, loadLimitSettings } from './stored-state.ts';
-import { TopologyFollower } from './topology-follower.ts';
+import { RemotePeers } from './transport/remote-peers.ts';
 
 export type { NodeOptions };
 

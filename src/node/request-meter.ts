@@ -2,8 +2,8 @@
 
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { Clock } from '../host/host.ts';
-import type { Admission, RequestClass } from '../replication/admission.ts';
-import type { ReplicationContext } from '../replication/context.ts';
+import type { Admission, RequestClass } from '../replication/load/admission.ts';
+import type { ReplicationContext } from '../replication/replica/context.ts';
 import { Histogram, type OutcomeCounts } from './metrics.ts';
 
 /**

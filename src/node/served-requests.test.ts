@@ -1,7 +1,7 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address, ClusterId, NodeId } from '../base/ids.ts';
-import { DEFAULT_KEYSPACE, type Keyspace, PRESETS } from '../replication/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, type Keyspace, PRESETS } from '../protocol/keyspace.ts';
 import { PlacedTopology } from '../topology/topology.ts';
 import { servedRequests } from './served-requests.ts';
 

@@ -2,14 +2,14 @@
 // primaries of a key; writes need enough live nodes whose disks are not full. Readiness, `kvorum
 // status`, the metrics and the Redis server all use this function, so they always agree.
 
-import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
-import { isPlainDatabase, type Keyspace } from '../replication/protocol/keyspace.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import { isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import {
   counts,
   type QuorumRequirement,
   type Share,
   usualRequirement,
-} from '../replication/protocol/quorum-requirement.ts';
+} from '../protocol/quorum-requirement.ts';
 import type { PreferenceList } from '../ring/preference-list.ts';
 import type { PlacedTopology } from '../topology/topology.ts';
 

@@ -1,12 +1,13 @@
 // Lets the Redis servers of the nodes ask each other, about publish and subscribe. What they say is
-// bytes here: server/resp/pubsub/server-questions.ts has its form. It also tells the server of this
+// bytes here: server/resp/notify/server-questions.ts has its form. It also tells the server of this
 // node what happens to keys without a command.
 //
 // A node that does not answer in time is left out: its clients hear of nothing, as if they were cut
 // off from it themselves.
 
-import type { Capability } from '../replication/protocol/capabilities.ts';
-import type { Answer, MemberIndex, Peers } from '../replication/protocol/cluster-view.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { Capability } from '../protocol/capabilities.ts';
+import type { Answer, Peers } from '../protocol/cluster-view.ts';
 import type { EndedKeys, TellEnded, TellExpiredCopy } from '../replication/replica/ended-keys.ts';
 import type { Replica } from '../replication/replica/replica.ts';
 import type { ClusterMap } from './cluster-map.ts';

@@ -3,10 +3,7 @@
 
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
-import type { Gate } from '../replication/admission.ts';
-import type { Limits } from '../replication/eviction/size-limits.ts';
-import type { KeyFigures } from '../replication/key-listing.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
   GetOutcome,
   GetRequest,
@@ -16,9 +13,12 @@ import type {
   TransactionRequest,
   WriteOutcome,
   WriteRequest,
-} from '../replication/protocol/request.ts';
+} from '../protocol/request.ts';
+import type { Limits } from '../replication/eviction/size-limits.ts';
+import type { Gate } from '../replication/load/admission.ts';
+import type { KeyFigures } from '../replication/scan/key-listing.ts';
+import type { ChangeOutcome } from './control/member-changes.ts';
 import type { Explanation } from './explanation.ts';
-import type { ChangeOutcome } from './member-changes.ts';
 import type { ServerLink } from './server-link.ts';
 import type { ClusterInfo } from './status.ts';
 
@@ -26,16 +26,14 @@ export { decodeContext, encodeContext } from '../causality/context.ts';
 export type { Dot } from '../causality/dot.ts';
 export { millisOf } from '../causality/hybrid-clock.ts';
 export { descends, type VersionVector } from '../causality/version-vector.ts';
+export { type Edit, edited, refusalOf } from '../datatypes/edit.ts';
+export type { EditAnswer } from '../datatypes/edited.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
-export type { Gate } from '../replication/admission.ts';
-export type { SyncState } from '../replication/anti-entropy/anti-entropy.ts';
-export { countValues, readCopies } from '../replication/backup/part-contents.ts';
-export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/backup/restorer.ts';
-export { readPart, type SlotPart, writePart } from '../replication/backup/slot-part.ts';
-export { BatchedRequests } from '../replication/batch/batched-requests.ts';
-export { type Edit, type EditAnswer, edited, refusalOf } from '../replication/edit/edit.ts';
-export { type LimitStatus, NO_LIMITS, OUT_OF_MEMORY } from '../replication/eviction/size-limits.ts';
-export type { KeyFigures } from '../replication/key-listing.ts';
+export {
+  type ConsistencyLevel,
+  LEVEL_NAMES,
+  type LevelName,
+} from '../protocol/consistency-level.ts';
 export {
   isPlainDatabase,
   type Keyspace,
@@ -43,15 +41,9 @@ export {
   keyspaceNumbered,
   namesOf,
   sureLevel,
-} from '../replication/protocol/keyspace.ts';
-export type { CopyPosition } from '../replication/protocol/messages.ts';
-export {
-  type ConsistencyLevel,
-  LEVEL_NAMES,
-  type LevelName,
-  levelIn,
-  levelRule,
-} from '../replication/protocol/quorum-requirement.ts';
+} from '../protocol/keyspace.ts';
+export type { CopyPosition } from '../protocol/messages.ts';
+export { levelIn, levelRule } from '../protocol/quorum-requirement.ts';
 export type {
   Change,
   Condition,
@@ -76,33 +68,42 @@ export type {
   WriteOutcome,
   WriteReceipt,
   WriteRequest,
-} from '../replication/protocol/request.ts';
-export { NO_PLAIN_REQUESTS, PlainValue } from '../replication/protocol/request.ts';
+} from '../protocol/request.ts';
+export { NO_PLAIN_REQUESTS, PlainValue } from '../protocol/request.ts';
 export {
   EVICTION_POLICIES,
   type EvictionPolicy,
   parseRedisSize,
   SAMPLES_MAX,
   type SizeLimit,
-} from '../replication/protocol/size-limit.ts';
-export type { KeyAccesses } from '../replication/protocol/usage-messages.ts';
-export { mayMissWrites } from '../replication/read/read-coverage.ts';
+} from '../protocol/size-limit.ts';
+export type { KeyAccesses } from '../protocol/usage-messages.ts';
+export { BatchedRequests } from '../replication/batch/batched-requests.ts';
+export { type LimitStatus, NO_LIMITS, OUT_OF_MEMORY } from '../replication/eviction/size-limits.ts';
+export type { Gate } from '../replication/load/admission.ts';
+export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
+export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export { decide } from '../replication/replica/change.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
+export type { KeyFigures } from '../replication/scan/key-listing.ts';
+export { countValues, readCopies } from '../replication/scan/part-contents.ts';
+export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/scan/restorer.ts';
+export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export type { Backup } from './backup.ts';
-export type { ChangeIdea } from './change-preview.ts';
-export type { Explanation } from './explanation.ts';
-export type { Healing, NamedRepair } from './healing.ts';
+export type { ChangeIdea } from './control/change-preview.ts';
 export type {
   ChangeOutcome,
   MemberChanges,
   MemberReport,
   Newcomer,
   TopologyReport,
-} from './member-changes.ts';
-export type { MovePreview, Moves } from './move-progress.ts';
-export type { ScaleReport } from './scaler.ts';
+} from './control/member-changes.ts';
+export type { MovePreview, Moves } from './control/move-progress.ts';
+export type { ScaleReport } from './control/scaler.ts';
+export type { StopAdvice } from './control/stop-advice.ts';
+export type { Explanation } from './explanation.ts';
+export type { Healing, NamedRepair } from './repair-scheduler.ts';
 export { EXTENTS, type Extent, type ServedRequests } from './served-requests.ts';
 export type { ServerLink } from './server-link.ts';
 export type { ClusterWarning } from './status.ts';
@@ -117,7 +118,6 @@ export {
   STANDINGS,
   type Standing,
 } from './status.ts';
-export type { StopAdvice } from './stop-advice.ts';
 
 export interface Store {
   readonly keyspaces: readonly Keyspace[];

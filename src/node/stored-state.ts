@@ -4,13 +4,14 @@
 import { KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import type { Host } from '../host/host.ts';
-import type { BaseContext, ReplicaContext } from '../replication/context.ts';
+import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
+import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
 import { LimitSettings } from '../replication/eviction/limit-settings.ts';
-import { NO_SIZE_LIMIT } from '../replication/protocol/size-limit.ts';
-import { HintBook, type HintLimits } from '../replication/replica/hint-book.ts';
+import type { BaseContext } from '../replication/replica/base-context.ts';
+import { HintBook, type HintLimits } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
-import { PURGE_KEYSPACE } from '../replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../replication/replica/rebuild-state.ts';
+import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { loadPurgeState } from '../replication/tombstone-gc/tombstone-collector.ts';
 import type { Engine } from '../storage/engine.ts';
 import { readLimitFile, writeLimitFile } from '../storage/open-engine.ts';

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimWorld } from '../../sim/sim-host.ts';
+import { SimWorld } from '../../sim/world/sim-host.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { ForwardedGet } from './forwarder.ts';
-import type { Answer, Asking, ClusterView, MemberIndex } from './protocol/cluster-view.ts';
-import { fromAny } from './protocol/quorum-requirement.ts';
-import type { GetRequest } from './protocol/request.ts';
-import { Hedger, noHedges } from './read/hedger.ts';
-import { testContext } from './test-context.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { Answer, Asking, ClusterView } from '../protocol/cluster-view.ts';
+import { fromAny } from '../protocol/quorum-requirement.ts';
+import type { GetRequest } from '../protocol/request.ts';
+import { ForwardedGet } from './quorum/forwarder.ts';
+import { Hedger, noHedges } from './quorum/hedger.ts';
+import { testContext } from './replica/test-context.ts';
 
 const REQUEST: GetRequest = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('k') };
 const MISSING = { kind: 'got', outcome: { kind: 'missing' } } as unknown as Answer;

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { actorOf } from '../causality/dot.ts';
 import { EMPTY_OBJECT, type ObjectVersion, writeSibling } from '../causality/siblings.ts';
-import { fromAny, type MemberPlaces, mayCountRebuilding } from './protocol/quorum-requirement.ts';
-import { ReadQuorum } from './read/read-quorum.ts';
-import { WriteQuorum } from './write/write-quorum.ts';
+import { fromAny, type MemberPlaces, mayCountRebuilding } from '../protocol/quorum-requirement.ts';
+import { ReadQuorum } from './quorum/read-quorum.ts';
+import { WriteQuorum } from './quorum/write-quorum.ts';
 
 const HERE: MemberPlaces = { dataCenterOf: () => 'here' };
 

@@ -6,25 +6,14 @@ import { KvorumError, messageOf } from '../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../base/maybe-promise.ts';
 import { SlotSet } from '../base/slot-set.ts';
 import { encodeObject, readVersion } from '../causality/object-format.ts';
-import { EMPTY_OBJECT, type ObjectVersion, type StoredObject } from '../causality/siblings.ts';
-import { carriedBytesOf, transactionBytes } from './admission.ts';
-import type { Comparison } from './anti-entropy/comparison.ts';
-import { copiesFor } from './anti-entropy/slot-copier.ts';
-import { BatchResponder } from './batch/batch-responder.ts';
-import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
-import { leadMany } from './batch/lead-batch.ts';
-import { answerReads } from './batch/read-responder.ts';
-import { storeHints } from './batch/store-hints.ts';
-import type { ReplicationContext } from './context.ts';
-import type { Coordinator } from './coordinator.ts';
-import { TermVoter } from './linearizable/term-voter.ts';
-import { countOwnKeys, listOwnKeys } from './own-keys.ts';
-import type { DecreeReply, DecreeRequest } from './protocol/decree-messages.ts';
-import type { Keyspace } from './protocol/keyspace.ts';
+import { EMPTY_OBJECT, type ObjectVersion } from '../causality/siblings.ts';
+import type { StoredObject } from '../causality/stored-object.ts';
+import type { KeyAt } from '../protocol/addressing.ts';
+import type { DecreeReply, DecreeRequest } from '../protocol/consensus-messages.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
   HintRequest,
   JointCopies,
-  KeyAt,
   RemoteWriteOutcome,
   Reply,
   Request,
@@ -33,9 +22,21 @@ import type {
   TopologyRequest,
   Watermarks,
   WatermarksRequest,
-} from './protocol/messages.ts';
-import type { GetOutcome, PlainRequests, WriteOutcome } from './protocol/request.ts';
-import type { UsageRequest } from './protocol/usage-messages.ts';
+} from '../protocol/messages.ts';
+import type { GetOutcome, PlainRequests, WriteOutcome } from '../protocol/request.ts';
+import type { UsageRequest } from '../protocol/usage-messages.ts';
+import { BatchResponder } from './batch/batch-responder.ts';
+import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
+import { leadMany } from './batch/lead-batch.ts';
+import { answerReads } from './batch/read-responder.ts';
+import { storeHints } from './batch/store-hints.ts';
+import type { Coordinator } from './coordinator/coordinator.ts';
+import { TermVoter } from './leader/term-voter.ts';
+import { carriedBytesOf, transactionBytes } from './load/admission.ts';
+import type { Comparison } from './repair/comparison.ts';
+import { copiesFor } from './repair/slot-copier.ts';
+import type { ReplicationContext } from './replica/context.ts';
+import { countOwnKeys, listOwnKeys } from './replica/local-keys.ts';
 import type { Merged } from './replica/replica.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
 import { type RoundMember, refuseSingleSlotRound } from './tombstone-gc/round-member.ts';
@@ -62,7 +63,7 @@ export interface DecreeVoter {
   answer(request: DecreeRequest): Promise<DecreeReply>;
 }
 
-/** What this node knows of the topology (node/topology-follower.ts). */
+/** What this node knows of the topology (node/control/topology-follower.ts). */
 export interface Topologies {
   exchange(request: TopologyRequest): MaybePromise<Reply>;
 }

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { nodeClock } from '../host/node-clock.ts';
-import { SLICE_MS } from './resp/time-slices.ts';
+import { SLICE_MS } from './resp/session/time-slices.ts';
 import { SharedTimeSlice } from './shared-time-slice.ts';
 
 test('all tasks together take one slice of a turn, and each of them advances', async () => {

@@ -6,7 +6,7 @@
 // for it, and a short task on a calm node never waits.
 
 import type { Clock } from '../host/host.ts';
-import { SLICE_MS } from './resp/time-slices.ts';
+import { SLICE_MS } from './resp/session/time-slices.ts';
 
 export class SharedTimeSlice {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'atTurnEnd'>;

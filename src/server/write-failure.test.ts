@@ -1,8 +1,8 @@
 import { equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { unwritten as httpProblem } from './http/problem.ts';
-import { unwritten as redisReply } from './resp/error-replies.ts';
-import { isError } from './resp/reply.ts';
+import { unwritten as redisReply } from './resp/protocol/error-replies.ts';
+import { isError } from './resp/protocol/reply.ts';
 import type { FailedWrite } from './write-failure.ts';
 
 function messagesOf(outcome: FailedWrite) {

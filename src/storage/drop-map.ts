@@ -13,7 +13,8 @@
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { placeOf, type Span, spanOf } from './compaction/key-region.ts';
-import type { EngineKey, SlotRange } from './engine.ts';
+import type { SlotRange } from './engine.ts';
+import type { EngineKey } from './engine-key.ts';
 import type { TableInfo, TableKey } from './table-entry.ts';
 
 export interface Drop extends SlotRange {

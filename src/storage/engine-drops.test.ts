@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import { asNodeId, type KeyspaceNumber, type Slot } from '../base/ids.ts';
 import { checkDirectory } from './directory-check.ts';
-import type { Change, Engine, Reader, ScanPage, ScanRange, SlotRange } from './engine.ts';
+import type { Engine, Reader, ScanPage, ScanRange, SlotRange } from './engine.ts';
+import type { Change } from './engine-key.ts';
 import type { EngineOptions } from './open-engine.ts';
 import { EVERYTHING, OWNER, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 

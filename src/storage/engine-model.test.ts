@@ -1,16 +1,13 @@
 import { deepEqual, equal, notDeepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimRandom } from '../../sim/sim-random.ts';
+import { SimRandom } from '../../sim/world/sim-random.ts';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import { isThorough, seedsFrom } from '../base/test-repeats.ts';
 import {
-  type Change,
   ChangeView,
   type Engine,
-  type EngineKey,
   type Entry,
-  type Growth,
   KeySpan,
   type Reader,
   type ScanPage,
@@ -20,6 +17,7 @@ import {
   StoredSpan,
   type Written,
 } from './engine.ts';
+import type { Change, EngineKey, Growth } from './engine-key.ts';
 import type { EngineOptions } from './open-engine.ts';
 import { at, EVERYTHING, TestServer } from './test-engine.ts';
 

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimJobs } from '../../sim/sim-jobs.ts';
+import { SimJobs } from '../../sim/world/sim-jobs.ts';
 import { hasCode } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../host/host.ts';
 import { diskError } from '../host/node-disk-file.ts';

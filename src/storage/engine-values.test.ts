@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimRandom } from '../../sim/sim-random.ts';
+import { SimRandom } from '../../sim/world/sim-random.ts';
 import { hasCode } from '../base/errors.ts';
 import { checkDirectory } from './directory-check.ts';
 import type { Engine } from './engine.ts';

@@ -7,55 +7,16 @@
 
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace } from '../host/host.ts';
+import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import type { MemoryBudget } from './memory-budget.ts';
-import type { ChangeView, KeySpan } from './memtable/change-view.ts';
+import type { ChangeView } from './memtable/change-view.ts';
 import type { StoredSpan } from './table-entry.ts';
 
+export { KeySpan } from './engine-key.ts';
 export type { MemoryBudget } from './memory-budget.ts';
-export { ChangeView, KeySpan } from './memtable/change-view.ts';
+export { ChangeView } from './memtable/change-view.ts';
 export { isDamage } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';
-
-export interface EngineKey {
-  readonly keyspace: KeyspaceNumber;
-  readonly slot: Slot;
-  readonly key: Buffer;
-}
-
-/** The engine copies key and value before write() returns. */
-export type Change = Put | Removal;
-
-export interface Put extends EngineKey {
-  readonly kind: 'put';
-  readonly value: Buffer;
-  readonly growth: Growth;
-  readonly digest?: Digest;
-}
-
-/**
- * Removes the key from this node as if it had never existed; compaction frees its bytes later. A
- * delete that other replicas must learn of is a tombstone, which the engine stores as a value.
- */
-export interface Removal extends EngineKey {
-  readonly kind: 'removal';
-  readonly growth: Growth;
-  readonly digest?: Digest;
-}
-
-/**
- * Change of the number of live keys in the slot. The writer supplies it, because it has just read
- * the key: the engine would have to read the disk to find out.
- */
-export type Growth = -1 | 0 | 1;
-
-/**
- * 64 bits as two 32-bit words. The digest of a change is XORed into the digest of its slot; a
- * change without one leaves the slot's digest as it is. The writer defines what a digest covers.
- */
-export interface Digest {
-  readonly high: number;
-  readonly low: number;
-}
 
 /**
  * The current digests of all slots of a keyspace. The engine updates them in place; callers only
@@ -73,13 +34,6 @@ export interface DigestTable {
 
 /** Number of consecutive slots that share one change counter. */
 export const CHANGES_SLOTS = 64;
-
-export interface Stored {
-  /** Owned by the engine: never change it. */
-  readonly value: Buffer;
-  /** Sequence of the write that stored the value. */
-  readonly sequence: number;
-}
 
 /**
  * `absent`: the key was removed, dropped or never written. `on-disk`: only get() can tell, which
@@ -143,14 +97,6 @@ export interface Reader {
 export interface Snapshot extends Reader {
   release(): void;
 }
-
-/**
- * Purpose of a write, which decides how much free space it needs. `data` needs more than the
- * reserve. `upkeep` (deletes, and the writes that they cause) lets space be freed later, so half of
- * the reserve is enough. `drop` erases something for good, or accompanies that, and is accepted
- * down to the last byte.
- */
-export type SpaceUse = 'data' | 'upkeep' | 'drop';
 
 export interface Engine extends Reader {
   /** Is told of each change of write() and put(). The view is valid during the call. */

@@ -5,17 +5,9 @@
 
 import { common, keyAt, spanOf, spanOfSlots } from './compaction/key-region.ts';
 import type { DropMap } from './drop-map.ts';
-import type {
-  EngineKey,
-  Peeked,
-  Reader,
-  ScanLimits,
-  ScanPage,
-  ScanRange,
-  Stored,
-  StoredSpan,
-} from './engine.ts';
-import { KeySpan } from './memtable/change-view.ts';
+import type { Peeked, Reader, ScanLimits, ScanPage, ScanRange, StoredSpan } from './engine.ts';
+import type { EngineKey, Stored } from './engine-key.ts';
+import { KeySpan } from './engine-key.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import {
   boundsOf,

@@ -16,11 +16,9 @@ import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
 import { paceOfWrites } from './compaction/paced-job.ts';
 import { Reclaimer } from './compaction/reclaimer.ts';
 import type {
-  Change,
   DigestTable,
   Engine,
   EngineCondition,
-  EngineKey,
   EngineStats,
   Identity,
   Peeked,
@@ -29,18 +27,17 @@ import type {
   ScanRange,
   SlotRange,
   Snapshot,
-  SpaceUse,
-  Stored,
   StoredSpan,
   Written,
 } from './engine.ts';
+import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import { Flusher } from './flusher.ts';
 import { type OpenIdentity, OwnIdentity } from './identity-file.ts';
 import { LayeredView } from './layered-view.ts';
 import { CommitLog, type CommitLogOptions } from './log/commit-log.ts';
 import type { RecoveredLog } from './log/log-recovery.ts';
 import type { MemoryBudget } from './memory-budget.ts';
-import { ChangeView, type KeySpan } from './memtable/change-view.ts';
+import { ChangeView } from './memtable/change-view.ts';
 import { bytesOfAll, type MemtableStack } from './memtable/memtable-stack.ts';
 import type { ScrubProgress } from './scrub/scrub-job.ts';
 import { Scrubber } from './scrub/scrubber.ts';

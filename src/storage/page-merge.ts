@@ -13,7 +13,8 @@
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { DropMap } from './drop-map.ts';
-import type { EngineKey, Entry, ScanLimits, ScanPage, ScanRange } from './engine.ts';
+import type { Entry, ScanLimits, ScanPage, ScanRange } from './engine.ts';
+import type { EngineKey } from './engine-key.ts';
 import type { Memtable, MemtablePage } from './memtable/memtable.ts';
 import type { Table, TableCursor } from './sstable/table-reader.ts';
 import { isDamage } from './storage-errors.ts';

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import type { Growth } from './engine.ts';
+import type { Growth } from './engine-key.ts';
 import { SlotCounts, Summary } from './slot-summary.ts';
 
 const place = (keyspace: number, slot: number) => {

@@ -9,13 +9,8 @@
 
 import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
-import {
-  CHANGES_SLOTS,
-  type DigestTable,
-  type EngineKey,
-  type Growth,
-  type SlotRange,
-} from './engine.ts';
+import { CHANGES_SLOTS, type DigestTable, type SlotRange } from './engine.ts';
+import type { EngineKey, Growth } from './engine-key.ts';
 import type { ChangeView } from './memtable/change-view.ts';
 
 /** A summary as it was at one moment. */

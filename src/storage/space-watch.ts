@@ -4,10 +4,10 @@
 //
 // A failed check changes nothing: the disk may be fine, and its own errors tell if it is not.
 
-import { type KvorumError, messageOf } from '../base/errors.ts';
+import { KvorumError, messageOf } from '../base/errors.ts';
+import { sizeText } from '../base/size-text.ts';
 import type { DiskSpace, Host, Timer } from '../host/host.ts';
-import type { SpaceUse } from './engine.ts';
-import { diskExhausted, diskLow } from './storage-errors.ts';
+import type { SpaceUse } from './engine-key.ts';
 
 /**
  * At 500 MB/s of log, flushes and compactions together, one interval takes a quarter of the largest
@@ -201,4 +201,31 @@ export function sizeLimitsOn(totalBytes: number): SizeLimits {
 /** Whether space is low now; `wasLow` is the result of the previous check. */
 export function isSpaceLow(freeBytes: number, reserved: number, wasLow: boolean): boolean {
   return freeBytes < (wasLow ? resumesAtBytes(reserved) : reserved);
+}
+
+/** Only the reserve is left: the node accepts deletes, but no other writes. */
+export function diskLow(space: DiskSpace, reserved: number): KvorumError {
+  const kept = `the last ${sizeText(reserved)} are kept for deletes, flushes and compaction`;
+  const message = `${freeText(space)}, and ${kept}: it takes deletes, but no other writes`;
+  const resumesAt = sizeText(resumesAtBytes(reserved));
+  const fix =
+    `Delete keys, free space or enlarge the disk: it takes writes again when ${resumesAt} are ` +
+    'free.';
+  return new KvorumError('DISK_FULL', message, fix);
+}
+
+/** Less than half of the reserve is left: the node refuses deletes too. */
+export function diskExhausted(space: DiskSpace, reserved: number): KvorumError {
+  const left = sizeText(upkeepReservedBytes(reserved));
+  const kept = `the last ${left} are kept for flushes and compaction`;
+  const message = `${freeText(space)}, and ${kept}: it answers reads and takes no writes`;
+  const resumesAt = sizeText(resumesAtBytes(upkeepReservedBytes(reserved)));
+  const fix =
+    `Wait for what was deleted to be freed, or free other space: it takes deletes again when ` +
+    `${resumesAt} are free.`;
+  return new KvorumError('DISK_FULL', message, fix);
+}
+
+function freeText({ freeBytes, totalBytes }: DiskSpace): string {
+  return `${sizeText(freeBytes)} of ${sizeText(totalBytes)} are free on this node's disk`;
 }

@@ -2,9 +2,6 @@
 // what to do about it.
 
 import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
-import { sizeText } from '../base/size-text.ts';
-import type { DiskSpace } from '../host/host.ts';
-import { resumesAtBytes, upkeepReservedBytes } from './space-watch.ts';
 
 /** Data that was durable does not read as it was written. Such data is never cut off or deleted. */
 export function corruption(file: string, what: string, cause?: unknown): KvorumError {
@@ -93,33 +90,6 @@ export function diskFull(cause?: unknown): KvorumError {
   const message = 'the disk of this node is full: it answers reads and takes no writes';
   const fix = 'Free space; the node notices within a second and takes writes again.';
   return new KvorumError('DISK_FULL', message, fix, cause);
-}
-
-/** Only the reserve is left: the node accepts deletes, but no other writes. */
-export function diskLow(space: DiskSpace, reserved: number): KvorumError {
-  const kept = `the last ${sizeText(reserved)} are kept for deletes, flushes and compaction`;
-  const message = `${freeText(space)}, and ${kept}: it takes deletes, but no other writes`;
-  const resumesAt = sizeText(resumesAtBytes(reserved));
-  const fix =
-    `Delete keys, free space or enlarge the disk: it takes writes again when ${resumesAt} are ` +
-    'free.';
-  return new KvorumError('DISK_FULL', message, fix);
-}
-
-/** Less than half of the reserve is left: the node refuses deletes too. */
-export function diskExhausted(space: DiskSpace, reserved: number): KvorumError {
-  const left = sizeText(upkeepReservedBytes(reserved));
-  const kept = `the last ${left} are kept for flushes and compaction`;
-  const message = `${freeText(space)}, and ${kept}: it answers reads and takes no writes`;
-  const resumesAt = sizeText(resumesAtBytes(upkeepReservedBytes(reserved)));
-  const fix =
-    `Wait for what was deleted to be freed, or free other space: it takes deletes again when ` +
-    `${resumesAt} are free.`;
-  return new KvorumError('DISK_FULL', message, fix);
-}
-
-function freeText({ freeBytes, totalBytes }: DiskSpace): string {
-  return `${sizeText(freeBytes)} of ${sizeText(totalBytes)} are free on this node's disk`;
 }
 
 /** `sealedMax` is the number of full memtables that may wait for the disk. */

@@ -5,8 +5,7 @@
 
 import { ByteSpan } from '../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import type { EngineKey, KeySpan, Stored } from './engine.ts';
-import type { ValueUse } from './values/value-pointer.ts';
+import type { EngineKey, KeySpan, Stored } from './engine-key.ts';
 
 /** Length of the keyspace and slot before the user key. */
 export const TABLE_KEY_PREFIX_BYTES = 3;
@@ -149,4 +148,12 @@ export function restored(info: TableInfo): TableInfo {
 
 export function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
+/** The values of one value file that a table refers to. */
+export interface ValueUse {
+  readonly file: number;
+  readonly values: number;
+  /** Total length of their records. */
+  readonly bytes: number;
 }

@@ -1,20 +1,11 @@
 // Helpers for the tests of this folder: an engine on a simulated machine whose power can be cut and
 // whose files can be damaged.
 
-import { SimWorld } from '../../sim/sim-host.ts';
-import type { SimMachine } from '../../sim/sim-machine.ts';
+import { SimWorld } from '../../sim/world/sim-host.ts';
+import type { SimMachine } from '../../sim/world/sim-machine.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
-import type {
-  Engine,
-  EngineKey,
-  Entry,
-  Growth,
-  Put,
-  Reader,
-  Removal,
-  ScanRange,
-  Stored,
-} from './engine.ts';
+import type { Engine, Entry, Reader, ScanRange } from './engine.ts';
+import type { EngineKey, Growth, Put, Removal, Stored } from './engine-key.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
 
 export const OWNER = {

@@ -1,7 +1,7 @@
 import { deepEqual, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Address, asClusterId, type KeyspaceNumber, SLOT_COUNT } from '../base/ids.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../replication/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../protocol/keyspace.ts';
 import { copiesOf, refuseOtherCopies } from './keyspace-copies.ts';
 import type { ClusterMember } from './topology.ts';
 import { decodeTopology, encodeTopology } from './topology-codec.ts';

@@ -3,7 +3,7 @@
 // cluster has decided one; before that it is part of the cluster id.
 
 import { KvorumError } from '../base/errors.ts';
-import { type Copies, isPlainDatabase, type Keyspace } from '../replication/protocol/keyspace.ts';
+import { type Copies, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 
 /** How many copies a configuration asks for, in all or in each data center. */
 export interface KeyspaceCopies {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { IDLE, type Load } from '../membership/gossip-message.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../replication/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
 import { memberOf } from '../ring/test-members.ts';
 import {

@@ -14,7 +14,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { Load } from '../membership/gossip-message.ts';
-import type { Keyspace } from '../replication/protocol/keyspace.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
 
 export interface ScaleRules {

@@ -9,7 +9,7 @@ import {
   type Slot,
 } from '../base/ids.ts';
 import { SlotSet } from '../base/slot-set.ts';
-import { DEFAULT_KEYSPACE } from '../replication/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import {
   cancelled,
   changed,

@@ -1,5 +1,6 @@
 // From one topology to the next. All of these are functions of values: what they return, the voters
-// of the present topology decide (consensus/), and the steward asks them to (node/steward.ts).
+// of the present topology decide (consensus/), and the steward asks them to
+// (node/control/controller.ts).
 //
 // Members may come and go at any time. They get and give up slots by a plan, and a new plan is made
 // only while all slots rest. Slots begin to fill in waves, so that a newcomer serves its first ones
@@ -12,7 +13,7 @@ import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../base/ids.ts';
 import { evenSpans, SlotSet } from '../base/slot-set.ts';
-import type { MemberIndex } from '../replication/protocol/cluster-view.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
 import { quotaRanges } from '../ring/quota.ts';
 import { rebalance } from '../ring/rebalance.ts';
 import type { Replication } from '../ring/replica-rule.ts';

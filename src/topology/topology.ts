@@ -31,9 +31,10 @@ import {
 } from '../base/ids.ts';
 import { evenSpans, SlotSet, type SlotSpan } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
-import type { MemberIndex, OtherSide } from '../replication/protocol/cluster-view.ts';
-import { cappedTo, type Keyspace, keyspaceNumbered } from '../replication/protocol/keyspace.ts';
-import { usualRequirement } from '../replication/protocol/quorum-requirement.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { OtherSide } from '../protocol/cluster-view.ts';
+import { cappedTo, type Keyspace, keyspaceNumbered } from '../protocol/keyspace.ts';
+import { usualRequirement } from '../protocol/quorum-requirement.ts';
 import { placeTokens } from '../ring/placement.ts';
 import {
   type PreferenceList,

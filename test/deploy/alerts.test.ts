@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { parse, stringify } from 'yaml';
+import { requires, toolPath } from '../support/tools.ts';
 import { linkFindings } from '../tidy/document-rules.ts';
 import { pathsUnder, ROOT } from '../tidy/source-file.ts';
-import { requires, toolPath } from '../tools.ts';
 import { ALERT_CASES, type AlertCase, SLOW_ALERT_CASES } from './alert-cases.ts';
 
 interface Rule {

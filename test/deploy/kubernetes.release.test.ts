@@ -9,12 +9,12 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { kubernetesProvider } from '../../src/cli/scaling/kubernetes-provider.ts';
-import { RunningNode } from '../cluster-fixture.ts';
-import { freePorts } from '../free-ports.ts';
+import { kubernetesProvider } from '../../src/autoscale/kubernetes-provider.ts';
+import { RunningNode } from '../support/cluster-fixture.ts';
+import { freePorts } from '../support/free-ports.ts';
+import { requires, type Tool, toolPath } from '../support/tools.ts';
+import { until } from '../support/until.ts';
 import { ROOT } from '../tidy/source-file.ts';
-import { requires, type Tool, toolPath } from '../tools.ts';
-import { until } from '../until.ts';
 
 const NEEDS = requires('etcd', 'kube-apiserver', 'kubectl');
 const START = { everyMs: 200, msMax: 120_000 };

@@ -6,8 +6,8 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { parse, parseAllDocuments } from 'yaml';
-import { type NodeConfig, readNodeConfig } from '../../src/cli/config/node-config.ts';
-import { NODE_SETTINGS } from '../../src/cli/config/node-setting.ts';
+import { type NodeConfig, readNodeConfig } from '../../src/config/node-config.ts';
+import { NODE_SETTINGS } from '../../src/config/node-setting.ts';
 import { ROOT } from '../tidy/source-file.ts';
 
 type Environment = Readonly<Record<string, string>>;

@@ -1,4 +1,5 @@
-// The cluster that test/libraries.release.test.ts has started for the programs in this folder.
+// The cluster that test/clients/libraries.release.test.ts has started for the programs in this
+// folder.
 
 import { rejects } from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,5 +1,6 @@
 // Makes BullMQ, Redlock, redis-semaphore and two rate limiters send their scripts to the port in
-// the first argument. test/library-scripts.release.test.ts records and replays what they send.
+// the first argument. test/cluster/library-scripts.release.test.ts records and replays what they
+// send.
 
 import { FlowProducer, Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';

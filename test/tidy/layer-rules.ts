@@ -23,23 +23,44 @@ const FILTERED_JOBS = [
   'src/storage/flush-job.ts',
   'src/storage/compaction/compaction-job.ts',
 ];
-const BELOW_REPLICATION = [
+const BELOW_PROTOCOL = [
   'src/base/',
   ...HOST_SEAM,
   ...PURE,
+  'src/datatypes/',
   'src/storage/engine.ts',
-  'src/merge/merger.ts',
+  'src/storage/engine-key.ts',
   'src/merge/merge-function.ts',
 ];
+const BELOW_REPLICATION = [...BELOW_PROTOCOL, 'src/protocol/', 'src/merge/merger.ts'];
 const BELOW_NODE = [
   ...BELOW_REPLICATION,
   ...USERS,
   ...STORAGE_DOORS,
-  ...FILTERED_JOBS,
   'src/replication/',
   'src/consensus/',
   'src/topology/',
 ];
+/** What the folders that run on the real machine may import from the layers below them. */
+const BELOW_PROCESS = [
+  'src/base/',
+  'src/access/',
+  'src/host/',
+  'src/node/',
+  'src/topology/topology.ts', // the members that a configuration names
+  'src/topology/topology-codec.ts', // the topology with which a joining node starts
+  'src/server/',
+  'src/client/',
+  'src/rdb/',
+  'src/merge/', // the merge functions that a configuration may name
+  'src/protocol/keyspace.ts', // the presets that a configuration may name
+  'src/ring/slot.ts', // append-only files delete keys by slot
+  'src/storage/open-engine.ts', // loaded by the thread of background jobs
+  'src/storage/whole-file.ts', // the configured users, kept in the data directory
+  'src/storage/directory-check.ts', // the report of `kvorum doctor`
+];
+/** These folders run on the real machine. Each may import the folders before it. */
+const PROCESS_FOLDERS = ['src/autoscale/', 'src/config/', 'src/admin/', 'src/daemon/', 'src/cli/'];
 
 export const LAYERS: readonly Layer[] = [
   { folder: 'src/base/', may: [], why: 'small tools without an opinion about databases' },
@@ -55,15 +76,22 @@ export const LAYERS: readonly Layer[] = [
     why: 'it makes one value of several, wherever they come from',
   },
   { folder: 'src/storage/', may: ['src/base/', ...HOST_SEAM], why: 'bytes under keys, no more' },
+  {
+    folder: 'src/datatypes/',
+    may: ['src/base/', 'src/causality/'],
+    why: 'pure operations on values',
+  },
+  { folder: 'src/rdb/', may: ['src/base/'], why: 'a file format of Redis, without I/O' },
+  { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not who sends them' },
   { folder: 'src/replication/', may: BELOW_REPLICATION, why: 'storage only by its door' },
   {
     folder: 'src/consensus/',
-    may: [...BELOW_REPLICATION, 'src/replication/'],
+    may: BELOW_REPLICATION,
     why: 'it shares messages and peers with replication',
   },
   {
     folder: 'src/topology/',
-    may: [...BELOW_REPLICATION, ...USERS, 'src/replication/', 'src/consensus/'],
+    may: [...BELOW_REPLICATION, ...USERS, 'src/consensus/'],
     why: 'the topology is a register of consensus, moved by replication',
   },
   { folder: 'src/node/', may: BELOW_NODE, why: 'it composes a node, on whatever host' },
@@ -72,6 +100,7 @@ export const LAYERS: readonly Layer[] = [
     may: [
       'src/base/',
       'src/access/',
+      'src/rdb/',
       'src/node/store.ts', // the narrow interface of a node; it names the types of lower layers
       'src/node/metrics.ts',
       'src/lua/lua.ts', // the language of scripts
@@ -88,40 +117,24 @@ export const LAYERS: readonly Layer[] = [
     why: 'it runs in other people’s programs',
   },
   { folder: 'src/console/', may: [], why: 'it runs in browsers, and knows the HTTP API alone' },
-  {
-    folder: 'src/cli/',
-    may: [
-      'src/base/',
-      'src/access/',
-      'src/host/',
-      'src/node/',
-      'src/topology/topology.ts', // the members that a configuration names
-      'src/topology/topology-codec.ts', // the topology by which a node that joins starts
-      'src/server/',
-      'src/client/',
-      'src/merge/', // the functions that a configuration may name, tried before a node starts
-      'src/replication/protocol/keyspace.ts', // the presets that a configuration may name
-      'src/replication/protocol/size-limit.ts', // the eviction policies that it may name
-      'src/ring/slot.ts', // append-only files delete keys by slot
-      'src/storage/open-engine.ts', // what the thread of background jobs loads
-      'src/storage/whole-file.ts', // the users of the settings, kept in the data directory
-      'src/storage/directory-check.ts', // what `kvorum doctor` prints
-    ],
-    why: 'the command line composes hosts, nodes and servers',
-  },
+  ...PROCESS_FOLDERS.map((folder, index) => ({
+    folder,
+    may: [...BELOW_PROCESS, ...PROCESS_FOLDERS.slice(0, index)],
+    why: `the order of these layers is ${PROCESS_FOLDERS.join(', ')}`,
+  })),
 ];
 
 /** Besides the command line, only these files import the real host. */
 const REAL_HOST = /^src\/host\/(node-|tcp-network)/;
-const REAL_HOST_IMPORTERS = ['src/host/', 'src/cli/', 'src/node/real-host.ts'];
+const REAL_HOST_IMPORTERS = ['src/host/', ...PROCESS_FOLDERS];
 
 /** Folders that may import packages; `only` lists the allowed ones. */
 const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonly string[] }[] = [
   { folder: 'src/server/' },
-  { folder: 'src/cli/' },
+  ...PROCESS_FOLDERS.map((folder) => ({ folder })),
   { folder: 'src/console/', only: ['preact', 'preact/hooks', 'uplot/dist/uPlot.esm.js'] },
   { folder: 'src/host/', only: ['pino'] },
-  { folder: 'bin/', only: ['rolldown'] }, // of build.js, which runs when all is installed
+  { folder: 'scripts/', only: ['rolldown'] }, // of build.js, which runs when all is installed
   { folder: 'sim/' },
   { folder: 'bench/' },
   { folder: 'test/' },
@@ -129,7 +142,7 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
 ];
 
 /** Folders that may import modules of Node.js; others use the host interface. */
-const NODE_USERS = ['src/host/', 'src/server/', 'src/client/', 'src/cli/'];
+const NODE_USERS = ['src/host/', 'src/server/', 'src/client/', ...PROCESS_FOLDERS];
 const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
   'src/base/checksum.ts': ['node:zlib'], // a pure function of its arguments
 };
@@ -147,7 +160,7 @@ function broken(from: string, imported: Import): string | undefined {
   const { specifier, path } = imported;
   if (specifier.startsWith('node:')) return brokenByNode(from, specifier);
   if (path === undefined) return brokenByPackage(from, specifier);
-  if (from.startsWith('bin/')) return undefined;
+  if (/^(bin|scripts)\//.test(from)) return undefined;
   if (!/\.[a-z]+$/.test(path)) return `an import names its file with the ending: ${specifier}`;
   if (!from.startsWith('src/')) return undefined;
   if (isTestMaterial(from)) return undefined;

@@ -21,20 +21,21 @@ const PURE: readonly string[] = [
   'src/merge/module-function.ts',
   'src/merge/built-in-functions.ts',
   'src/node/explanation.ts',
-  'src/node/question-table.ts',
+  'src/node/transport/pending-requests.ts',
   'src/node/served-requests.ts',
   'src/topology/keyspace-copies.ts',
   'src/topology/topology.ts',
-  'src/replication/edit/',
-  'src/replication/protocol/hash-tree.ts',
-  'src/replication/protocol/keyspace.ts',
-  'src/replication/protocol/messages.ts',
-  'src/replication/protocol/quorum-requirement.ts',
-  'src/replication/latency-quantile.ts',
-  'src/replication/read/answer-times.ts',
-  'src/replication/read/read-quorum.ts',
+  'src/datatypes/',
+  'src/protocol/consistency-level.ts',
+  'src/protocol/hash-tree.ts',
+  'src/protocol/keyspace.ts',
+  'src/protocol/messages.ts',
+  'src/protocol/quorum-requirement.ts',
+  'src/replication/load/latency-quantile.ts',
+  'src/replication/quorum/answer-times.ts',
+  'src/replication/quorum/read-quorum.ts',
   'src/replication/replica/change.ts',
-  'src/replication/write/write-quorum.ts',
+  'src/replication/quorum/write-quorum.ts',
   'src/base/glob.ts',
   'src/storage/compaction/compaction-plan.ts',
   'src/storage/compaction/freeing-plan.ts',
@@ -51,7 +52,7 @@ const PURE: readonly string[] = [
   'src/storage/table-entry.ts',
   'src/storage/values/value-pointer.ts',
 ];
-const EDGES = /^src\/(client|console|host|server|cli)\//;
+const EDGES = /^src\/(client|console|host|server|cli|daemon|admin|config|autoscale|rdb)\//;
 const DETERMINISTIC = /^sim\/(?!main\.ts)/;
 
 /** Matches these global names, but not properties or parts of longer words. */

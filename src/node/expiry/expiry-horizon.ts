@@ -6,7 +6,7 @@
 //   continues to count, from its last reading.
 // - The time up to which `expired` events were published, because a stub has lost its expiry.
 
-import type { ReplicaContext } from '../../replication/context.ts';
+import type { ReplicaContext } from '../../replication/replica/replica-context.ts';
 import type { CommonTime } from '../common-time.ts';
 
 /**

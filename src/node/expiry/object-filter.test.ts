@@ -6,7 +6,7 @@ import { actorOf } from '../../causality/dot.ts';
 import { firstStrippableMs, stripExpired } from '../../causality/expired-values.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../causality/siblings.ts';
-import { HINTS_KEYSPACE } from '../../replication/replica/hint-book.ts';
+import { HINTS_KEYSPACE } from '../../replication/replica/hint-store.ts';
 import { NEVER } from '../../storage/expiry-filter.ts';
 import { OBJECT_FILTER } from './object-filter.ts';
 

@@ -12,7 +12,7 @@ import {
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
-import { HINTS_KEYSPACE } from '../../replication/replica/hint-book.ts';
+import { HINTS_KEYSPACE } from '../../replication/replica/hint-store.ts';
 import { type ExpiryFilter, NEVER } from '../../storage/expiry-filter.ts';
 
 const plain = new PlainObject();

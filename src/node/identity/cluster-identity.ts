@@ -11,7 +11,8 @@
 import { messageOf } from '../../base/errors.ts';
 import { type ClusterUuid, UUID_BYTES, uuidFromBytes, uuidToBytes } from '../../base/ids.ts';
 import type { Host } from '../../host/host.ts';
-import type { MemberIndex } from '../../replication/protocol/cluster-view.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { FrameHeader } from '../../protocol/wire.ts';
 import { type Identity, isDamage } from '../../storage/engine.ts';
 import {
   type ClusterRecord,
@@ -19,7 +20,6 @@ import {
   writeClusterRecord,
 } from '../../storage/open-engine.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { FrameHeader } from '../wire.ts';
 
 const TIME_BYTES = 6;
 /** Pause after a failed attempt to record the UUID, usually on a full disk. */

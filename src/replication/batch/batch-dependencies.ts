@@ -1,8 +1,8 @@
 // What the reads, the writes and the linearizable requests of the fast path share on one node.
 
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import type { GetOutcome, WriteOutcome } from '../protocol/request.ts';
+import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { PlainCopies } from '../replica/plain-copies.ts';
 import type { BatchScheduler } from './batch-scheduler.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';

@@ -7,11 +7,13 @@ import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
-import type { ReplicationContext } from '../context.ts';
-import { ItemReader } from '../protocol/batch-items.ts';
-import type { ClusterView } from '../protocol/cluster-view.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import type { ItemsRequest, KeyAt, OtherCopy, Reply, StoreRequest } from '../protocol/messages.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { ItemReader } from '../../protocol/batch-items.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import type { OtherCopy } from '../../protocol/copies.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { ItemsRequest, Reply, StoreRequest } from '../../protocol/messages.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import { DIFFERS, ON_DISK, PlainCopies } from '../replica/plain-copies.ts';
 
 export class BatchResponder {

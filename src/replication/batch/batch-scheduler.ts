@@ -4,7 +4,7 @@
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
-import type { ReplicationContext } from '../context.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { GetBatch } from './get-batch.ts';
 import type { KeepBatch } from './keep-batch.ts';
 import { MergedRequests } from './merged-requests.ts';

@@ -18,7 +18,7 @@ import {
   type Receipt,
   type WriteOutcome,
   type WriteReceipt,
-} from '../protocol/request.ts';
+} from '../../protocol/request.ts';
 
 interface Waiting {
   readonly expected: GetOutcome | WriteOutcome;

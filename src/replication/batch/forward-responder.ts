@@ -11,17 +11,15 @@ import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { type VersionVector, writeVector } from '../../causality/version-vector.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { Admission } from '../admission.ts';
-import { ItemReader } from '../protocol/batch-items.ts';
+import { ItemReader } from '../../protocol/batch-items.ts';
+import { writeDot } from '../../protocol/field-codec.ts';
 import {
   type Operation,
   RESULTS,
   readOperation,
   readPutItem,
-} from '../protocol/forwarded-items.ts';
-import { writeDot } from '../protocol/message-codec.ts';
-import type { CoordinatedMany, ItemsRequest } from '../protocol/messages.ts';
+} from '../../protocol/forwarded-items.ts';
+import type { CoordinatedMany, ItemsRequest } from '../../protocol/messages.ts';
 import {
   type ExpectedAnswers,
   type Failure,
@@ -30,7 +28,9 @@ import {
   PlainValue,
   type Receipt,
   type WriteOutcome,
-} from '../protocol/request.ts';
+} from '../../protocol/request.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { Admission } from '../load/admission.ts';
 
 /** As PlainRequests, for keys that this node coordinates. It never forwards a request. */
 export interface LocalRequests {

@@ -3,9 +3,9 @@
 // possible. The ranking begins after this node, which spreads the load of different nodes.
 
 import type { Slot } from '../../base/ids.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { MemberIndex } from '../protocol/cluster-view.ts';
-import type { Hedger } from '../read/hedger.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Hedger } from '../quorum/hedger.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { Readers } from './direct-reads.ts';
 import type { Rules } from './replica-sets.ts';

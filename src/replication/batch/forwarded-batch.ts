@@ -8,13 +8,12 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type HybridTime, tick } from '../../causality/hybrid-clock.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import { GRACE_MS } from '../forwarder.ts';
-import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../protocol/batch-items.ts';
-import type { Answer, MemberIndex, Question } from '../protocol/cluster-view.ts';
-import { decodeOutcomes, readOperation, readPutItem } from '../protocol/forwarded-items.ts';
-import type { Request } from '../protocol/messages.ts';
-import { noProgress } from '../protocol/quorum-requirement.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
+import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import { decodeOutcomes, readOperation, readPutItem } from '../../protocol/forwarded-items.ts';
+import type { Request } from '../../protocol/messages.ts';
+import { noProgress } from '../../protocol/quorum-requirement.ts';
 import {
   type Change,
   type ExpectedAnswers,
@@ -22,8 +21,10 @@ import {
   type GetOutcome,
   PlainValue,
   type WriteOutcome,
-} from '../protocol/request.ts';
-import type { PendingRead } from '../read/hedger.ts';
+} from '../../protocol/request.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import { GRACE_MS } from '../quorum/forwarder.ts';
+import type { PendingRead } from '../quorum/hedger.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { Rules } from './replica-sets.ts';
 

@@ -3,16 +3,17 @@
 // does, and the expected answers hold. A key whose versions differ is read again by the
 // coordinator, alone, and so are all keys if too few members answer.
 
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import type { Reign } from '../linearizable/reign.ts';
-import { type BatchItems, ItemReader } from '../protocol/batch-items.ts';
-import type { Answer, ClusterView, MemberIndex, Question } from '../protocol/cluster-view.ts';
-import type { Durability, Keyspace } from '../protocol/keyspace.ts';
-import type { Request } from '../protocol/messages.ts';
-import type { ExpectedAnswers, GetOutcome, Receipt } from '../protocol/request.ts';
-import { DISK_SLOW_MS, type PendingRead } from '../read/hedger.ts';
-import type { PendingWrite } from '../write/replicated-write.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { type BatchItems, ItemReader } from '../../protocol/batch-items.ts';
+import type { Answer, ClusterView, Question } from '../../protocol/cluster-view.ts';
+import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
+import type { Request } from '../../protocol/messages.ts';
+import type { ExpectedAnswers, GetOutcome, Receipt } from '../../protocol/request.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import type { Reign } from '../leader/reign.ts';
+import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
+import type { PendingWrite } from '../quorum/replicated-write.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
 import type { MergedRequests } from './merged-requests.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';

@@ -8,16 +8,17 @@
 import type { NodeId } from '../../base/ids.ts';
 import type { PlainPut } from '../../causality/plain-object.ts';
 import type { Timer } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { BatchItems } from '../../protocol/batch-items.ts';
+import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import { majority } from '../../protocol/consistency-level.ts';
+import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
+import type { Request } from '../../protocol/messages.ts';
+import type { ExpectedAnswers, WriteOutcome, WriteReceipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { OpenWrite, Reign } from '../linearizable/reign.ts';
-import type { BatchItems } from '../protocol/batch-items.ts';
-import type { Answer, MemberIndex, Question } from '../protocol/cluster-view.ts';
-import type { Durability, Keyspace } from '../protocol/keyspace.ts';
-import type { Request } from '../protocol/messages.ts';
-import { majority } from '../protocol/quorum-requirement.ts';
-import type { ExpectedAnswers, WriteOutcome, WriteReceipt } from '../protocol/request.ts';
-import { bitCount } from '../write/write-quorum.ts';
+import type { OpenWrite, Reign } from '../leader/reign.ts';
+import { bitCount } from '../quorum/write-quorum.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import { type BatchMeter, keysIn, type PutListener, type WrittenCopy } from './put-batch.ts';
 
 export interface KeepBatchParts {

@@ -8,20 +8,21 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import { GRACE_MS } from '../forwarder.ts';
-import { BatchItems, ItemReader } from '../protocol/batch-items.ts';
-import type { Answer, MemberIndex, Question } from '../protocol/cluster-view.ts';
-import type { ItemsRequest, RemoteWriteOutcome, Reply, Request } from '../protocol/messages.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
+import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import type { ItemsRequest, RemoteWriteOutcome, Reply, Request } from '../../protocol/messages.ts';
 import type {
   ExpectedAnswers,
   GetOutcome,
   PlainRequests,
   PlainValue,
   WriteOutcome,
-} from '../protocol/request.ts';
+} from '../../protocol/request.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import { GRACE_MS } from '../quorum/forwarder.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import { BatchedRequests } from './batched-requests.ts';
 import { nameOf } from './open-puts.ts';
 import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';

@@ -2,13 +2,13 @@
 // (get-batch.ts, keep-batch.ts); other nodes forward them to the leader (lead-batch.ts).
 
 import type { NodeId } from '../../base/ids.ts';
+import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
+import { areLocal } from '../../protocol/cluster-view.ts';
+import { majority } from '../../protocol/consistency-level.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { ExpectedAnswers, PlainValue, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import { leadersOf } from '../linearizable/reign.ts';
-import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
-import { areLocal } from '../protocol/cluster-view.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import { majority } from '../protocol/quorum-requirement.ts';
-import type { ExpectedAnswers, PlainValue, Receipt } from '../protocol/request.ts';
+import { leadersOf } from '../leader/reign.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { KeepBatch } from './keep-batch.ts';
 import { LeadBatch, type LeadParts } from './lead-batch.ts';

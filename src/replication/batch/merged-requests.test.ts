@@ -2,10 +2,10 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { EMPTY_VECTOR as context } from '../../causality/version-vector.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
+import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import type { ItemsRequest } from '../../protocol/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
-import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../protocol/batch-items.ts';
-import type { Answer, Question } from '../protocol/cluster-view.ts';
-import type { ItemsRequest } from '../protocol/messages.ts';
 import { MergedRequests } from './merged-requests.ts';
 
 const keyspace = 0 as KeyspaceNumber;

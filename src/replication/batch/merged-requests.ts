@@ -3,9 +3,10 @@
 // request costs the peer one reply and one wait for its log. Each batch gets its part of the reply.
 
 import { assert } from '../../base/assert.ts';
-import { BATCH_BYTES_MAX, type BatchItems } from '../protocol/batch-items.ts';
-import type { Answer, Asking, MemberIndex, Question } from '../protocol/cluster-view.ts';
-import type { Request } from '../protocol/messages.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/batch-items.ts';
+import type { Answer, Asking, Question } from '../../protocol/cluster-view.ts';
+import type { Request } from '../../protocol/messages.ts';
 
 /** A question whose request has these items. */
 export interface BatchQuestion extends Question {

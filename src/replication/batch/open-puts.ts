@@ -8,8 +8,8 @@
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
+import type { WriteOutcome } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import type { WriteOutcome } from '../protocol/request.ts';
 
 /** What this file needs of a PutBatch. */
 export interface OpenBatch {

@@ -2,7 +2,7 @@
 // one turn of the event loop together, because a look at the clock costs as much as such a read.
 
 import type { Clock } from '../../host/host.ts';
-import type { GetOutcome } from '../protocol/request.ts';
+import type { GetOutcome } from '../../protocol/request.ts';
 import type { BatchMeter } from './put-batch.ts';
 
 export class OwnReads {

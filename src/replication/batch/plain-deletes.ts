@@ -1,7 +1,7 @@
 // Deletes without options, on the leader of their slots. They take the same two steps as a delete
 // of its own (coordinated-writes.ts), but each step is shared by the deletes of a tick:
 //
-//   1. Another replica confirms that the local copy is current (read/copy-checks.ts).
+//   1. Another replica confirms that the local copy is current (quorum/copy-checks.ts).
 //   2. The tombstone is written over that copy, and replicated in a PutBatch.
 //
 // The second step decides on the copy as it is then, so of two deletes of one value only the first
@@ -11,23 +11,23 @@ import { ByteReader, type ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { readVector } from '../../causality/version-vector.ts';
-import { KeySpan } from '../../storage/engine.ts';
-import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
-import type { KeyAt } from '../protocol/messages.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import {
   intersects,
   noProgress,
   type QuorumRequirement,
   usualRequirement,
-} from '../protocol/quorum-requirement.ts';
+} from '../../protocol/quorum-requirement.ts';
 import type {
   ExpectedAnswers,
   Failure,
   WriteOutcome,
   WriteReceipt,
   WriteRequest,
-} from '../protocol/request.ts';
-import { coverageOf } from '../read/read-coverage.ts';
+} from '../../protocol/request.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 import { NOTHING_TO_DELETE } from '../replica/plain-copies.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';

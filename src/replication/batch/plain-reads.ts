@@ -1,9 +1,9 @@
 // Plain reads of keys of which this node is a replica. The local copy gives the expected answer,
 // and a batch asks other replicas whether they have the same version (get-batch.ts).
 
+import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
+import type { ExpectedAnswers, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
-import type { ExpectedAnswers, Receipt } from '../protocol/request.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { GetBatch, type GetBatchParts } from './get-batch.ts';
 import { OwnReads } from './own-reads.ts';

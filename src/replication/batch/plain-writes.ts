@@ -1,9 +1,9 @@
 // Plain writes of keys of which this node is a replica. The write is applied to the local copy at
 // once, and a batch brings the new object to the other replicas (put-batch.ts).
 
+import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
+import type { ExpectedAnswers, PlainValue } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import { BATCH_BYTES_MAX, BatchItems } from '../protocol/batch-items.ts';
-import type { ExpectedAnswers, PlainValue } from '../protocol/request.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { PutBatch, type PutBatchParts } from './put-batch.ts';
 import type { ReplicaSet } from './replica-sets.ts';

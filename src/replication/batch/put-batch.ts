@@ -11,41 +11,42 @@
 import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
-import type { Sibling, StoredObject } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { Timer } from '../../host/host.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import type { BatchItems } from '../protocol/batch-items.ts';
-import { ItemReader } from '../protocol/batch-items.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import type { BatchItems } from '../../protocol/batch-items.ts';
+import { ItemReader } from '../../protocol/batch-items.ts';
 import {
   type Answer,
   areLocal,
   availableFallbacks,
   fallbackDataCenter,
   hasFallback,
-  type MemberIndex,
   type PassedQuestion,
-} from '../protocol/cluster-view.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import type { KeyAt, OtherCopy, StoreManyRequest } from '../protocol/messages.ts';
-import type { QuorumRequirement } from '../protocol/quorum-requirement.ts';
+} from '../../protocol/cluster-view.ts';
+import type { OtherCopy } from '../../protocol/copies.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { StoreManyRequest } from '../../protocol/messages.ts';
+import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
   Change,
   ExpectedAnswers,
   Failure,
   WriteOutcome,
   WriteReceipt,
-} from '../protocol/request.ts';
-import type { PlainCopies } from '../replica/plain-copies.ts';
+} from '../../protocol/request.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
 import {
   askAcrossDataCenters,
   awaitPrimaries,
   GrowingReceipt,
   type PendingWrite,
   type ReplicatedWrite,
-} from '../write/replicated-write.ts';
-import { WriteQuorum } from '../write/write-quorum.ts';
+} from '../quorum/replicated-write.ts';
+import { WriteQuorum } from '../quorum/write-quorum.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { PlainCopies } from '../replica/plain-copies.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
 import type { MergedRequests } from './merged-requests.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';

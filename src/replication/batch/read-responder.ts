@@ -7,11 +7,12 @@ import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { writeVector } from '../../causality/version-vector.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
+import { ItemReader } from '../../protocol/batch-items.ts';
+import type { ItemsRequest, Reply } from '../../protocol/messages.ts';
+import { isValueWanted, writeEntry } from '../../protocol/read-items.ts';
 import { StoredSpan } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import { ItemReader } from '../protocol/batch-items.ts';
-import type { ItemsRequest, KeyAt, Reply, SlotAt } from '../protocol/messages.ts';
-import { isValueWanted, writeEntry } from '../protocol/read-items.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 
 /** Values that would make the reply longer than this are left out. */
 const REPLY_BYTES_MAX = 1024 * 1024;

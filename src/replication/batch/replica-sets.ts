@@ -7,26 +7,26 @@
 // divided by the fallback that replaces it.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import { availableFor } from '../located-key.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   type Answer,
   areLocal,
   availableFallbacks,
   fallbackDataCenter,
   localFirst,
-  type MemberIndex,
-} from '../protocol/cluster-view.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
+} from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   amongOnly,
   counts,
   type QuorumRequirement,
   usualRequirement,
-} from '../protocol/quorum-requirement.ts';
-import type { Receipt } from '../protocol/request.ts';
+} from '../../protocol/quorum-requirement.ts';
+import type { Receipt } from '../../protocol/request.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import { availableFor } from '../quorum/located-key.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
 import { ReadReceipt } from './get-batch.ts';
 import type { PutTerms } from './put-batch.ts';

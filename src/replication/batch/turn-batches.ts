@@ -16,12 +16,12 @@
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { ExpectedAnswers, PlainRequests, PlainValue } from '../../protocol/request.ts';
 import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import type { ExpectedAnswers, PlainRequests, PlainValue } from '../protocol/request.ts';
-import { DISK_SLOW_MS } from '../read/hedger.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import { DISK_SLOW_MS } from '../quorum/hedger.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import { PlainCopies } from '../replica/plain-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';

@@ -12,7 +12,7 @@
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { Random } from '../../host/host.ts';
-import type { KeyAccesses } from '../protocol/usage-messages.ts';
+import type { KeyAccesses } from '../../protocol/usage-messages.ts';
 
 const ENTRY_BYTES = 8;
 const WAYS = 8;

@@ -5,15 +5,17 @@
 // later write therefore wins over the eviction, even a write that this node has not received yet.
 // Otherwise the tombstone is like any other: it reaches all holders, by hints or repair if need be.
 
-import { latestOf, type Sibling, type StoredObject } from '../../causality/siblings.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import type { JointCopy } from '../protocol/messages.ts';
-import { fromAny, majority } from '../protocol/quorum-requirement.ts';
-import type { EvictionPolicy } from '../protocol/size-limit.ts';
+import { latestOf } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
+import { majority } from '../../protocol/consistency-level.ts';
+import type { JointCopy } from '../../protocol/copies.ts';
+import { fromAny } from '../../protocol/quorum-requirement.ts';
+import type { EvictionPolicy } from '../../protocol/size-limit.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import { ReplicatedWrite } from '../quorum/replicated-write.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { JointTurn } from '../replica/joint-turn.ts';
 import type { Minted } from '../replica/replica.ts';
-import { ReplicatedWrite } from '../write/replicated-write.ts';
 import { KeyFacts } from './key-lists.ts';
 import { describeObject, hasExpired } from './slot-ledger.ts';
 import { type Candidate, isEvictable } from './victims.ts';

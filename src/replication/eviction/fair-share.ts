@@ -6,8 +6,8 @@
 // slow to evict, or a report that is out of date, never makes another node evict more.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
-import type { EvictionPolicy } from '../protocol/size-limit.ts';
-import type { Usage } from '../protocol/usage-messages.ts';
+import type { EvictionPolicy } from '../../protocol/size-limit.ts';
+import type { Usage } from '../../protocol/usage-messages.ts';
 
 /** Enough halvings for an error of less than a byte. */
 const BISECTIONS = 60;

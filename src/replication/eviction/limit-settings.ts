@@ -3,13 +3,17 @@
 // send each other all registers in every exchange (usage-exchange.ts), and keep them on disk.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
-import { EVICTION_POLICIES, type EvictionPolicy, type SizeLimit } from '../protocol/size-limit.ts';
+import {
+  EVICTION_POLICIES,
+  type EvictionPolicy,
+  type SizeLimit,
+} from '../../protocol/size-limit.ts';
 import {
   LIMIT_FIELDS,
   type LimitRegister,
   readRegisters,
   writeRegisters,
-} from '../protocol/usage-messages.ts';
+} from '../../protocol/usage-messages.ts';
 
 /** Where the encoded registers outlast a restart. */
 export interface SettingsFile {

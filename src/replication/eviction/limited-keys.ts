@@ -4,9 +4,9 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import type { ReplicationContext } from '../context.ts';
-import { KEY_OVERHEAD_BYTES, NO_SIZE_LIMIT, type SizeLimit } from '../protocol/size-limit.ts';
-import type { Usage } from '../protocol/usage-messages.ts';
+import { KEY_OVERHEAD_BYTES, NO_SIZE_LIMIT, type SizeLimit } from '../../protocol/size-limit.ts';
+import type { Usage } from '../../protocol/usage-messages.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { AccessTable } from './access-table.ts';
 import type { KeyEvictor } from './evict-key.ts';
 import { allowance, pinnedBytes } from './fair-share.ts';

@@ -10,14 +10,10 @@ import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
-import type { StoredObject } from '../../causality/siblings.ts';
-import { slotOfBytes } from '../../ring/slot.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { Coordinator } from '../coordinator.ts';
-import { sharesSizeLimit } from '../protocol/keyspace.ts';
-import type { KeyAt } from '../protocol/messages.ts';
-import { NO_SIZE_LIMIT, type SizeLimit } from '../protocol/size-limit.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { sharesSizeLimit } from '../../protocol/keyspace.ts';
+import { NO_SIZE_LIMIT, type SizeLimit } from '../../protocol/size-limit.ts';
 import {
   type KeyAccesses,
   LIMIT_FIELDS,
@@ -25,7 +21,11 @@ import {
   type Usage,
   type UsageReply,
   type UsageRequest,
-} from '../protocol/usage-messages.ts';
+} from '../../protocol/usage-messages.ts';
+import { slotOfBytes } from '../../ring/slot.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { SizeListener } from '../replica/copy-writer.ts';
 import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.ts';
 import { KeyEvictor } from './evict-key.ts';

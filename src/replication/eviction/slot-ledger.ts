@@ -13,10 +13,10 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { millisOf } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
-import type { StoredObject } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { KEY_OVERHEAD_BYTES } from '../../protocol/size-limit.ts';
 import type { ScanRange } from '../../storage/engine.ts';
-import type { BaseContext } from '../context.ts';
-import { KEY_OVERHEAD_BYTES } from '../protocol/size-limit.ts';
+import type { BaseContext } from '../replica/base-context.ts';
 import { hashKey } from './access-table.ts';
 import { KeyFacts, KeyLists, type ListBudget } from './key-lists.ts';
 

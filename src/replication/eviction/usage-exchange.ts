@@ -5,9 +5,9 @@
 
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Timer } from '../../host/host.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { MemberIndex } from '../protocol/cluster-view.ts';
-import type { LimitRegister, Usage, UsageReply } from '../protocol/usage-messages.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { LimitRegister, Usage, UsageReply } from '../../protocol/usage-messages.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 
 export interface ExchangeListener {
   registers(): readonly LimitRegister[];

@@ -3,9 +3,9 @@
 // 1 / `maxmemory-samples` with the lowest rank becomes candidates, lowest first.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import type { BaseContext } from '../context.ts';
-import type { KeyAt } from '../protocol/messages.ts';
-import type { EvictionPolicy, SizeLimit } from '../protocol/size-limit.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import type { EvictionPolicy, SizeLimit } from '../../protocol/size-limit.ts';
+import type { BaseContext } from '../replica/base-context.ts';
 import { type AccessTable, frequencyRank, withWrite } from './access-table.ts';
 import type { KeyFacts } from './key-lists.ts';
 import type { SlotLedger } from './slot-ledger.ts';

@@ -4,14 +4,10 @@ import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { counterAfter } from '../../causality/counter.ts';
 import { actorOf } from '../../causality/dot.ts';
-import {
-  EMPTY_OBJECT,
-  mergeObjects,
-  type StoredObject,
-  writeSibling,
-} from '../../causality/siblings.ts';
-import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
-import type { Change, PutExpiry, WriteRequest } from '../protocol/request.ts';
+import { EMPTY_OBJECT, mergeObjects, writeSibling } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { Change, PutExpiry, WriteRequest } from '../../protocol/request.ts';
 import { decide, needsRead, type ObjectSize, refuseGrowth } from './change.ts';
 
 const NOW = 1_000;

@@ -5,12 +5,13 @@
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type Effect, isSeen } from '../../causality/counter.ts';
-import { liveSiblings, type StoredObject } from '../../causality/siblings.ts';
+import { liveSiblings } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
-import { type Edit, edited } from '../edit/edit.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import type { LiveValue, PutExpiry, WriteRequest } from '../protocol/request.ts';
+import { type Edit, edited } from '../../datatypes/edit.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { LiveValue, PutExpiry, WriteRequest } from '../../protocol/request.ts';
 
 export type Decision =
   | {

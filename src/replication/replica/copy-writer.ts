@@ -7,24 +7,18 @@ import { compareDots } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { ACTORS_WARNED } from '../../causality/pruning.ts';
-import { EMPTY_OBJECT, type Sibling, type StoredObject } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { cutOf } from '../../causality/version-vector.ts';
 import type { Log } from '../../host/host.ts';
-import type {
-  Change,
-  Growth,
-  KeySpan,
-  Put,
-  Removal,
-  SpaceUse,
-  Written,
-} from '../../storage/engine.ts';
-import type { ReplicaContext } from '../context.ts';
-import { digestChange, digestOf } from '../protocol/hash-tree.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import type { KeyAt } from '../protocol/messages.ts';
-import { type Hint, hintPut, hintRemoval, type NeededHint } from './hint-book.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { digestChange, digestOf } from '../../protocol/hash-tree.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { KeySpan, Written } from '../../storage/engine.ts';
+import type { Change, Growth, Put, Removal, SpaceUse } from '../../storage/engine-key.ts';
+import { type Hint, hintPut, hintRemoval, type NeededHint } from './hint-store.ts';
 import { deadFrom, isUnder } from './purge-watermarks.ts';
+import type { ReplicaContext } from './replica-context.ts';
 
 const NO_CHANGES: readonly Change[] = [];
 export const NO_HINTS: readonly NeededHint[] = [];

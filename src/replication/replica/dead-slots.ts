@@ -13,10 +13,11 @@ import { ByteSpan } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import type { Clock } from '../../host/host.ts';
-import { type Engine, KeySpan, type Put } from '../../storage/engine.ts';
-import type { BaseContext } from '../context.ts';
-import type { ClusterView } from '../protocol/cluster-view.ts';
-import type { KeyAt, SlotAt } from '../protocol/messages.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { type Engine, KeySpan } from '../../storage/engine.ts';
+import type { Put } from '../../storage/engine-key.ts';
+import type { BaseContext } from './base-context.ts';
 import { DyingKeys, type IndexMemory } from './dying-keys.ts';
 import { markPut, markRemoval } from './purge-watermarks.ts';
 

@@ -9,16 +9,16 @@ import {
   latestOf,
   liveSiblings,
   mergeObjects,
-  type Sibling,
-  type StoredObject,
   writeSibling,
 } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends } from '../../causality/version-vector.ts';
-import type { Stored } from '../../storage/engine.ts';
-import { type Keyspace, resolved } from '../protocol/keyspace.ts';
-import type { JointCopy, KeyAt, OtherCopy } from '../protocol/messages.ts';
-import type { TransactionItem } from '../protocol/request.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import type { JointCopy, OtherCopy } from '../../protocol/copies.ts';
+import { type Keyspace, resolved } from '../../protocol/keyspace.ts';
+import type { TransactionItem } from '../../protocol/request.ts';
+import type { Stored } from '../../storage/engine-key.ts';
 import type { Step } from './copy-writer.ts';
 
 /** The change of one of several copies. */

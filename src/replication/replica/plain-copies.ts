@@ -16,13 +16,14 @@ import {
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import { EMPTY_VECTOR, writeVector } from '../../causality/version-vector.ts';
-import { ChangeView, type Growth, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
-import type { ReplicaContext } from '../context.ts';
-import type { BatchItems } from '../protocol/batch-items.ts';
-import { DigestSum } from '../protocol/hash-tree.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import type { Change, FoundCopy, PlainValue } from '../protocol/request.ts';
+import type { BatchItems } from '../../protocol/batch-items.ts';
+import { DigestSum } from '../../protocol/hash-tree.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { Change, FoundCopy, PlainValue } from '../../protocol/request.ts';
+import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
+import type { Growth } from '../../storage/engine-key.ts';
 import type { Replica, VersionOptions } from './replica.ts';
+import type { ReplicaContext } from './replica-context.ts';
 
 const NOTHING = Buffer.alloc(0);
 

@@ -3,11 +3,11 @@ import { test } from 'node:test';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
+import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import {
   keyspaceWatermarkPut,
   markPut,
   markRemoval,
-  PURGE_KEYSPACE,
   readPurgeRecord,
   watermarkPut,
 } from './purge-watermarks.ts';

@@ -6,13 +6,8 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { type Actor, actorOf, type Dot } from '../../causality/dot.ts';
-import {
-  EMPTY_OBJECT,
-  mergeObjects,
-  type Sibling,
-  type StoredObject,
-  writeSibling,
-} from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, mergeObjects, writeSibling } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { CUT, covers, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import { deadFrom, isErasable, isUnder, raisedWatermark } from './purge-watermarks.ts';
 

@@ -26,12 +26,8 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
-import {
-  EMPTY_OBJECT,
-  isLive,
-  type ObjectVersion,
-  type StoredObject,
-} from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, isLive, type ObjectVersion } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import {
   CUT,
   descends,
@@ -42,9 +38,11 @@ import {
   type VersionVector,
   writeVector,
 } from '../../causality/version-vector.ts';
-import type { Engine, EngineKey, Entry, Put, Removal } from '../../storage/engine.ts';
-import type { SlotAt } from '../protocol/messages.ts';
-import type { SlotWatermark } from '../protocol/purge-messages.ts';
+import type { SlotAt } from '../../protocol/addressing.ts';
+import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { SlotWatermark } from '../../protocol/purge-messages.ts';
+import type { Engine, Entry } from '../../storage/engine.ts';
+import type { EngineKey, Put, Removal } from '../../storage/engine-key.ts';
 
 /**
  * The watermarks of this node, in memory for reads of absent keys, and in the engine. A watermark
@@ -314,9 +312,6 @@ export function deadFrom({ siblings }: ObjectVersion): number {
   }
   return fromMs;
 }
-
-/** Reserved: no configuration can use this number. */
-export const PURGE_KEYSPACE = 255 as KeyspaceNumber;
 
 // The records of purging in the engine. Each exists only for the slots that need it.
 //

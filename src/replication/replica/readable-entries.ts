@@ -3,6 +3,7 @@
 // their targets.
 
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
+import type { SlotAt } from '../../protocol/addressing.ts';
 import {
   type Engine,
   type Entry,
@@ -11,7 +12,6 @@ import {
   type ScanPage,
   type ScanRange,
 } from '../../storage/engine.ts';
-import type { SlotAt } from '../protocol/messages.ts';
 
 const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 

@@ -4,11 +4,12 @@ import fc from 'fast-check';
 import { hasCode } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import type { Change, Engine, EngineKey, Put } from '../../storage/engine.ts';
-import type { ClusterView } from '../protocol/cluster-view.ts';
-import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
-import { slotsBy, testContext } from '../test-context.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { Engine } from '../../storage/engine.ts';
+import type { Change, EngineKey, Put } from '../../storage/engine-key.ts';
 import { RebuildState, readRebuilt, rebuiltPut } from './rebuild-state.ts';
+import { slotsBy, testContext } from './test-context.ts';
 
 const LAST = (SLOT_COUNT - 1) as Slot;
 const { number } = DEFAULT_KEYSPACE;

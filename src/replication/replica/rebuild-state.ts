@@ -21,18 +21,13 @@ import { badBytes } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import {
-  type Engine,
-  type EngineKey,
-  isDamage,
-  type Put,
-  type Stored,
-} from '../../storage/engine.ts';
-import type { BaseContext } from '../context.ts';
-import type { ClusterView, MemberIndex } from '../protocol/cluster-view.ts';
-import { isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
-import type { SlotAt } from '../protocol/messages.ts';
-import { PURGE_KEYSPACE, REBUILT } from './purge-watermarks.ts';
+import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { isPlainDatabase, type Keyspace, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import { type Engine, isDamage } from '../../storage/engine.ts';
+import type { EngineKey, Put, Stored } from '../../storage/engine-key.ts';
+import type { BaseContext } from './base-context.ts';
+import { REBUILT } from './purge-watermarks.ts';
 
 /** The progress of rebuilding one keyspace. */
 interface RebuildProgress {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { KeyAt } from '../protocol/messages.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
 import { KeyTurns } from './replica.ts';
 
 const [A, B] = ['a', 'b'].map((key) => {

@@ -25,10 +25,9 @@ import {
   EMPTY_OBJECT,
   liveSiblings,
   mergeObjects,
-  type Sibling,
-  type StoredObject,
   writeSibling,
 } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { type SuccessorOptions, successorOf } from '../../causality/successor.ts';
 import {
   covers,
@@ -38,13 +37,13 @@ import {
   withDot,
 } from '../../causality/version-vector.ts';
 import type { Clock } from '../../host/host.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { type Keyspace, resolved } from '../../protocol/keyspace.ts';
+import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
-import type { Engine, KeySpan, Stored, Written } from '../../storage/engine.ts';
-import type { ReplicaContext } from '../context.ts';
-import type { ClusterView } from '../protocol/cluster-view.ts';
-import { type Keyspace, resolved } from '../protocol/keyspace.ts';
-import type { KeyAt, SlotAt } from '../protocol/messages.ts';
-import type { LiveValue, WriteRequest } from '../protocol/request.ts';
+import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
+import type { Stored } from '../../storage/engine-key.ts';
 import {
   type Decision,
   decide,
@@ -63,10 +62,11 @@ import {
   type Step,
 } from './copy-writer.ts';
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
-import type { Hint, HintBook, NeededHint } from './hint-book.ts';
+import type { Hint, HintBook, NeededHint } from './hint-store.ts';
 import { type FoundCopy, JointTurn, type JointTurnParts, type Kept } from './joint-turn.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
+import type { ReplicaContext } from './replica-context.ts';
 
 /** A write that this node coordinated and applied to its own copy. */
 export interface Minted {
@@ -192,7 +192,7 @@ export class Replica {
 
   /**
    * The same for a copy that was written at `time`. In a linearizable keyspace that names a term,
-   * and terms that follow each other quickly are far ahead of all clocks (term-book.ts).
+   * and terms that follow each other quickly are far ahead of all clocks (term-store.ts).
    */
   observeCopy({ isLinearizable }: Keyspace, time: HybridTime): void {
     if (!isLinearizable) this.observeTime(time);

@@ -18,16 +18,16 @@
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
-import type { ScanRange } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../context.ts';
-import type { MemberIndex } from '../protocol/cluster-view.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import type {
   BeginFlushRequest,
   FlushRequest,
   Position,
   Reply,
   Request,
-} from '../protocol/messages.ts';
+} from '../../protocol/messages.ts';
+import type { ScanRange } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import type { SlotRecord } from '../replica/dead-slots.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
 import type { Ask } from './purge-round.ts';

@@ -33,19 +33,20 @@ import {
   mergeVectors,
   type VersionVector,
 } from '../../causality/version-vector.ts';
-import { SLOTS_TOGETHER } from '../anti-entropy/slot-repair.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Answer } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { Request } from '../../protocol/messages.ts';
+import type { PurgeOpened, SlotWatermark } from '../../protocol/purge-messages.ts';
+import { intentKeyOf } from '../leader/intent.ts';
+import { leadersOf } from '../leader/reign.ts';
+import { SLOTS_TOGETHER } from '../repair/slot-repair.ts';
 import {
   SnapshotComparison,
   type SnapshotDependencies,
   syncAll,
-} from '../anti-entropy/snapshot-comparison.ts';
-import { leadersOf } from '../linearizable/reign.ts';
-import type { Answer, MemberIndex } from '../protocol/cluster-view.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import type { Request } from '../protocol/messages.ts';
-import type { PurgeOpened, SlotWatermark } from '../protocol/purge-messages.ts';
+} from '../repair/snapshot-comparison.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
-import { intentKeyOf } from '../transaction/intent.ts';
 import type { LocalRaiseRequest, RoundMember } from './round-member.ts';
 
 export interface RoundTask {

@@ -4,7 +4,7 @@
 // pause. So sweeps speed up as dead keys accumulate, and keep up with any rate of deaths.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { BaseContext } from '../context.ts';
+import type { BaseContext } from '../replica/base-context.ts';
 
 const KEYS_PER_DEAD_KEY = 4;
 /** The pause as a multiple of the time spent on live keys, with and without clients. */

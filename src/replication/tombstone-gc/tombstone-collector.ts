@@ -6,23 +6,24 @@
 import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
-import type { DigestSnapshots } from '../anti-entropy/digest-snapshots.ts';
-import { PacedWindow } from '../anti-entropy/paced-window.ts';
-import { SlotRepair } from '../anti-entropy/slot-repair.ts';
-import type { BaseContext, ReplicationContext } from '../context.ts';
-import { TermBook } from '../linearizable/term-book.ts';
-import { fallbackCoordinators, type MemberIndex } from '../protocol/cluster-view.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
-import type { SlotAt } from '../protocol/messages.ts';
+import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import { fallbackCoordinators } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { DigestSnapshots } from '../repair/digest-snapshots.ts';
+import { PacedWindow } from '../repair/paced-window.ts';
+import { SlotRepair } from '../repair/slot-repair.ts';
+import type { BaseContext } from '../replica/base-context.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import { type DeadSlot, DeadSlots } from '../replica/dead-slots.ts';
 import { ExpiringKeys } from '../replica/expiring-keys.ts';
 import {
   type BystandersOf,
-  PURGE_KEYSPACE,
   PurgeWatermarks,
   readPurgeRecord,
 } from '../replica/purge-watermarks.ts';
 import { readableEntries } from '../replica/readable-entries.ts';
+import { TermBook } from '../replica/term-store.ts';
 import { type Ask, PurgeRound, type RoundDependencies, type RoundTask } from './purge-round.ts';
 import type { RoundMember } from './round-member.ts';
 import { SWEEP_KEYS_MAX } from './sweep-pace.ts';

@@ -5,7 +5,7 @@
 
 import swagger from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
-import { KVORUM_VERSION } from '../resp/server-state.ts';
+import { KVORUM_VERSION } from '../resp/protocol/versions.ts';
 import { ProblemAnswer } from './answer-schemas.ts';
 
 const ABOUT =

@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { SharedBudget } from '../resp/limits.ts';
+import { SharedBudget } from '../resp/protocol/limits.ts';
 import { badRequest, ProblemError } from './problem.ts';
 
 /** Sixteen of the largest values. */

@@ -12,8 +12,8 @@ import { printable, toByteString } from '../../base/byte-text.ts';
 import { keyspaceCalled, type Store } from '../../node/store.ts';
 import type { AccessControl, Account, Credentials } from '../access/access-control.ts';
 import type { Denied } from '../access/access-log.ts';
-import { clientLine } from '../resp/commands/client-commands.ts';
-import { newSession } from '../resp/server-state.ts';
+import { clientLine } from '../resp/session/client-line.ts';
+import { newSession } from '../resp/session/session.ts';
 import { keyIn } from './keys/key-request.ts';
 import { ProblemError } from './problem.ts';
 

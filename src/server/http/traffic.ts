@@ -3,8 +3,8 @@
 import type { FastifyInstance } from 'fastify';
 import Type from 'typebox';
 import { type Histogram, LATENCY_BOUNDS_MS, type NodeMetrics } from '../../node/metrics.ts';
-import type { HotKey } from '../resp/hot-keys.ts';
-import { CALLS_PER_TIMED, type CallCounts } from '../resp/server-state.ts';
+import { CALLS_PER_TIMED, type CallCounts } from '../resp/session/counters.ts';
+import type { HotKey } from '../resp/session/hot-keys.ts';
 import { type Described, problems } from './answer-schemas.ts';
 import { jsonTextOf } from './keys/key-schemas.ts';
 import type { NodeView } from './node-view.ts';

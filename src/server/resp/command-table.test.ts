@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Redis } from 'ioredis';
-import { requires } from '../../../test/tools.ts';
-import type { CommandEntry } from './command.ts';
+import { requires } from '../../../test/support/tools.ts';
 import { COMMANDS, findCommand } from './command-table.ts';
 import { TestRedisServer } from './commands/test-redis-server.ts';
-import { missingHint } from './missing-commands.ts';
-import { RespWriter } from './resp-writer.ts';
+import { missingHint } from './protocol/missing-commands.ts';
+import { RespWriter } from './protocol/resp-writer.ts';
+import type { CommandEntry } from './session/command.ts';
 import { TestConnection } from './test-connection.ts';
 import { NodeStore } from './test-node-store.ts';
 

@@ -5,7 +5,7 @@ import { strict as assert } from 'node:assert';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
-import { isAvailable } from '../../../test/tools.ts';
+import { isAvailable } from '../../../test/support/tools.ts';
 import { TestRedisServer } from './commands/test-redis-server.ts';
 import type { RespServer } from './resp-server.ts';
 import { startTestServer } from './test-resp-server.ts';

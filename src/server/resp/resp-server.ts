@@ -11,39 +11,39 @@ import { TurnEnd } from '../../base/turn-end.ts';
 import type { Clock, Log, Random, Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
-import { AdmissionQueue } from './admission-queue.ts';
 import { findCommand } from './command-table.ts';
-import { Connection, type ConnectionParts, closeGracefully, type Drops } from './connection.ts';
-import { hearsTooMuch } from './denials.ts';
-import { Diagnostics } from './diagnostics.ts';
-import { KeyspaceEvents } from './events/keyspace-events.ts';
-import { ReceiptEncoder } from './kv-replies.ts';
-import { DEFAULT_RESP_LIMITS, type RespLimits, SharedBudget } from './limits.ts';
-import type { CommandSet } from './pipeline.ts';
-import { Channels } from './pubsub/channels.ts';
-import { answerQuestion } from './pubsub/server-questions.ts';
-import { SAMPLE_MS } from './rate-meter.ts';
-import type { Reply } from './reply.ts';
-import { CommandNameCache } from './resp-parser.ts';
-import { runCommand } from './run-command.ts';
+import { answerAboutClients } from './commands/client-filter.ts';
+import { AdmissionQueue } from './connection/admission-queue.ts';
+import {
+  Connection,
+  type ConnectionParts,
+  closeGracefully,
+  type Drops,
+} from './connection/connection.ts';
+import { Visit, type VisitOptions } from './connection/http-session.ts';
+import { ReceiptEncoder } from './connection/kv-replies.ts';
+import type { CommandSet } from './connection/pipeline.ts';
+import { runCommand } from './connection/run-command.ts';
+import { SlotNotices } from './connection/slot-notices.ts';
+import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
+import { Channels } from './notify/channels.ts';
+import { KeyspaceEvents } from './notify/keyspace-events.ts';
+import { answerQuestion } from './notify/server-questions.ts';
+import { Tracking } from './notify/tracking.ts';
+import { DEFAULT_RESP_LIMITS, type RespLimits, SharedBudget } from './protocol/limits.ts';
+import type { Reply } from './protocol/reply.ts';
+import { CommandNameCache } from './protocol/resp-parser.ts';
 import { handleScriptRequest } from './scripts/script-requests.ts';
 import { Scripts } from './scripts/scripts.ts';
-import {
-  freshCounters,
-  type Notices,
-  type Redirect,
-  type RespCounters,
-  type RespServerInfo,
-  type Session,
-} from './server-state.ts';
-import { answerAboutClients } from './shared/client-filter.ts';
-import { SharedSettings } from './shared/shared-settings.ts';
-import { OwnSlots } from './slot-habit.ts';
-import { SlotNotices } from './slot-notices.ts';
-import { type Listen, type Listening, tcpListener } from './tcp-listener.ts';
-import { Tracking } from './tracking/tracking.ts';
-import { TransactionLines } from './transactions/attempts.ts';
-import { Visit, type VisitOptions } from './visit.ts';
+import { OwnSlots } from './session/cluster-client-detection.ts';
+import { freshCounters, type RespCounters } from './session/counters.ts';
+import { hearsTooMuch } from './session/denials.ts';
+import { Diagnostics } from './session/diagnostics.ts';
+import { SAMPLE_MS } from './session/rate-meter.ts';
+import type { Redirect, RespServerInfo } from './session/server-state.ts';
+import type { Notices, Session } from './session/session.ts';
+import { SharedSettings } from './session/shared-settings.ts';
+import { TransactionLines } from './session/transaction-lines.ts';
 
 export interface RespServerOptions {
   /** Port 0 takes any free port; RespServer.address tells which. */

@@ -2,11 +2,11 @@
 // no files and no ports. The node starts with the first request. Virtual time runs only while a
 // request is in flight, and the wall clock stands still unless the test moves it.
 
-import { SimCluster } from '../../../sim/cluster.ts';
-import { SimWorld } from '../../../sim/sim-host.ts';
+import { SimCluster } from '../../../sim/cluster/cluster.ts';
+import { SimWorld } from '../../../sim/world/sim-host.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { StartingStore } from '../../cli/starting-store.ts';
+import { StartingStore } from '../../daemon/starting-store.ts';
 import type { Clock, Host } from '../../host/host.ts';
 import type { Node } from '../../node/node.ts';
 import {
@@ -21,7 +21,7 @@ import {
   type WriteOutcome,
   type WriteRequest,
 } from '../../node/store.ts';
-import { DEFAULT_KEYSPACE } from '../../replication/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 
 const KEYSPACES = [

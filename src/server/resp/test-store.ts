@@ -40,7 +40,7 @@ import {
   type WriteReceipt,
   type WriteRequest,
 } from '../../node/store.ts';
-import { DEFAULT_KEYSPACE } from '../../replication/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { slotOf } from '../../ring/slot.ts';
 
 const SECOND = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'second' };

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimWorld } from '../../../sim/sim-host.ts';
+import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Disk, Host, JobPace } from '../../host/host.ts';

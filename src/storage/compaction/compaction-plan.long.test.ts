@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimRandom } from '../../../sim/sim-random.ts';
+import { SimRandom } from '../../../sim/world/sim-random.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { NO_DROPS } from '../drop-map.ts';
 import type { TableInfo } from '../table-entry.ts';

@@ -8,8 +8,8 @@
 // Estimates are derived from the current tables alone, so errors do not add up and nothing has to
 // be kept over a restart.
 
+import { KeySpan } from '../engine-key.ts';
 import { NEVER } from '../expiry-filter.ts';
-import { KeySpan } from '../memtable/change-view.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
 import { hashOfTableKey } from '../sstable/filter.ts';
 import type { Table } from '../sstable/table-reader.ts';

@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimRandom } from '../../../sim/sim-random.ts';
+import { SimRandom } from '../../../sim/world/sim-random.ts';
 import { type TableEntry, VALUE } from '../table-entry.ts';
 import { type EntryBlocks, MergeCursor } from './compaction-job.ts';
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SimRandom } from '../../../sim/sim-random.ts';
+import { SimRandom } from '../../../sim/world/sim-random.ts';
 import type { TableInfo } from '../table-entry.ts';
 import { keyAt } from './key-region.ts';
 import { movesOf, planRelocation, type ValueFileInfo } from './relocation.ts';

@@ -17,9 +17,9 @@
 // / (1 - u'), about half a byte, is moved for each byte written. For u = 0.5 it is a quarter of a
 // byte, but the files take more space.
 
-import type { TableInfo } from '../table-entry.ts';
+import type { TableInfo, ValueUse } from '../table-entry.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
-import { bytesOfUses, liveBytesByFile, type ValueUse } from '../values/value-pointer.ts';
+import { bytesOfUses, liveBytesByFile } from '../values/value-pointer.ts';
 import { bytesOf, type CompactionPlan } from './compaction-plan.ts';
 
 /** A value file that tables refer to. */

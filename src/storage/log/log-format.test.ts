@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { type ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import type { Change } from '../engine.ts';
+import type { Change } from '../engine-key.ts';
 import { VALUE } from '../table-entry.ts';
 import { EVERYTHING, put, removal } from '../test-engine.ts';
 import { BATCH_HEADER_BYTES, LogBatch, replayBatch } from './log-format.ts';

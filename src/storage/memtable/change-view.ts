@@ -3,24 +3,11 @@
 // (Buffer.subarray) would take a sixth of the time of a log replay.
 
 import { ByteSpan } from '../../base/bytes.ts';
-import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { Change, EngineKey, Growth } from '../engine.ts';
+import type { Change, Growth } from '../engine-key.ts';
+import { KeySpan } from '../engine-key.ts';
 import { type EntryKind, REMOVAL, VALUE } from '../table-entry.ts';
 
 const NOTHING: Buffer = Buffer.alloc(0);
-
-export class KeySpan extends ByteSpan {
-  keyspace = 0 as KeyspaceNumber;
-  slot = 0 as Slot;
-
-  /** Points this span at `key` and returns it. */
-  of({ keyspace, slot, key }: EngineKey): this {
-    this.keyspace = keyspace;
-    this.slot = slot;
-    this.pointAt(key);
-    return this;
-  }
-}
 
 export class ChangeView {
   readonly key = new KeySpan();

@@ -13,7 +13,7 @@
 // hashes in it have the same first d bits.
 
 import { assert } from '../../base/assert.ts';
-import type { KeySpan } from './change-view.ts';
+import type { KeySpan } from '../engine-key.ts';
 import type { RecordArena } from './record-arena.ts';
 
 const CELLS = 1024;

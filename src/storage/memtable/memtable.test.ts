@@ -2,7 +2,8 @@ import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { EngineKey, ScanRange } from '../engine.ts';
+import type { ScanRange } from '../engine.ts';
+import type { EngineKey } from '../engine-key.ts';
 import { SortedKeys } from '../flush-job.ts';
 import {
   engineKeyOf,

@@ -17,7 +17,9 @@
 
 import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
-import type { EngineKey, ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
+import type { ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
+import type { EngineKey } from '../engine-key.ts';
+import { KeySpan } from '../engine-key.ts';
 import {
   type EntryKind,
   engineKeyOf,
@@ -25,7 +27,7 @@ import {
   TABLE_KEY_PREFIX_BYTES,
   type TableEntry,
 } from '../table-entry.ts';
-import { type ChangeView, KeySpan } from './change-view.ts';
+import type { ChangeView } from './change-view.ts';
 import { hashOf, KeyIndex } from './key-index.ts';
 import { type ArenaImage, RecordArena } from './record-arena.ts';
 import { SlotLists, SlotOrders } from './slot-orders.ts';

@@ -23,6 +23,7 @@
 import { assert } from '../../base/assert.ts';
 import { type ByteSpan, LOOP_BYTES_MAX } from '../../base/bytes.ts';
 import type { StoredSpan } from '../engine.ts';
+import type { KeySpan } from '../engine-key.ts';
 import {
   type EntryKind,
   type KeyState,
@@ -30,7 +31,6 @@ import {
   type TableEntry,
   type TableKey,
 } from '../table-entry.ts';
-import type { KeySpan } from './change-view.ts';
 
 /** Addresses stay below 2^31, so that JavaScript engines represent them as small integers. */
 export const ARENA_BYTES_MAX = 2 ** 31 * 4 - 8;

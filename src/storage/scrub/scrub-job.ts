@@ -15,7 +15,6 @@ import { engineClosed, isDamage } from '../storage-errors.ts';
 import { tableName } from '../table-entry.ts';
 import { openValueFile, valuesName } from '../values/value-file.ts';
 import { readWhole, replaceWhole } from '../whole-file.ts';
-import type { ScrubPass } from './scrubber.ts';
 
 export type ScrubOrder =
   | { readonly kind: 'table' | 'values'; readonly number: number }
@@ -137,4 +136,13 @@ export function decodeScrubProgress(bytes: Buffer): ScrubProgress | undefined {
     if (!(error instanceof KvorumError)) throw error;
     return undefined;
   }
+}
+
+export interface ScrubPass {
+  /** Milliseconds since 1970. */
+  readonly beganMs: number;
+  /** Files with smaller numbers have been verified. */
+  readonly next: number;
+  /** Files with this number or a greater one are newer than the pass. */
+  readonly end: number;
 }

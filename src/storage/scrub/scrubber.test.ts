@@ -6,7 +6,8 @@ import type { EngineOptions } from '../open-engine.ts';
 import { MANIFEST_NAME } from '../tables/manifest.ts';
 import { put, TestServer, textAt } from '../test-engine.ts';
 import { newNameOf } from '../whole-file.ts';
-import { type NumberedFile, nextStep, type ScrubPass } from './scrubber.ts';
+import type { ScrubPass } from './scrub-job.ts';
+import { type NumberedFile, nextStep } from './scrubber.ts';
 
 const PERIOD_MS = 1_200_000;
 

@@ -20,6 +20,7 @@ import type { ScrubStats } from '../engine.ts';
 import type { ClosedSegment } from '../log/commit-log.ts';
 import { MANIFEST_NAME } from '../tables/manifest.ts';
 import type { TableStore } from '../tables/table-store.ts';
+import type { ScrubPass } from './scrub-job.ts';
 import {
   type ScrubOrder,
   type ScrubProgress,
@@ -218,15 +219,6 @@ export class Scrubber {
 
 function whyOf(verdict: ScrubVerdict): string {
   return verdict.kind === 'bad' ? verdict.why : 'the file is missing';
-}
-
-export interface ScrubPass {
-  /** Milliseconds since 1970. */
-  readonly beganMs: number;
-  /** Files with smaller numbers have been verified. */
-  readonly next: number;
-  /** Files with this number or a greater one are newer than the pass. */
-  readonly end: number;
 }
 
 export interface NumberedFile {

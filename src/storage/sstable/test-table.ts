@@ -1,6 +1,6 @@
 // Shared by the tests of this folder: tables on the disk of a simulated machine.
 
-import { SimWorld } from '../../../sim/sim-host.ts';
+import { SimWorld } from '../../../sim/world/sim-host.ts';
 import type { Disk } from '../../host/host.ts';
 import {
   REMOVAL,

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { SimRandom } from '../../../sim/sim-random.ts';
+import { SimRandom } from '../../../sim/world/sim-random.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { hasCode } from '../../base/errors.ts';
 import { TestValues } from './test-values.ts';

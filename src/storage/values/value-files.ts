@@ -8,11 +8,12 @@
 
 import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
-import type { DamagedRange, Stored } from '../engine.ts';
+import type { DamagedRange } from '../engine.ts';
+import type { Stored } from '../engine-key.ts';
 import { corruption, openedOrDamage } from '../storage-errors.ts';
-import type { KeyState } from '../table-entry.ts';
+import type { KeyState, ValueUse } from '../table-entry.ts';
 import { openValueFile, type ValueFile, valuesName } from './value-file.ts';
-import { decodePointer, type ValuePointer, type ValueUse } from './value-pointer.ts';
+import { decodePointer, type ValuePointer } from './value-pointer.ts';
 
 export type Damage = Pick<DamagedRange, 'file' | 'extent'>;
 

@@ -9,6 +9,7 @@
 //   use       file number varint · values varint · bytes varint
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import type { ValueUse } from '../table-entry.ts';
 import { NEVER, POINTER, type TableEntry } from '../table-entry.ts';
 
 /** Length of the field before each piece in a value file; see value-file.ts. */
@@ -88,14 +89,6 @@ function readPointer(reader: ByteReader): ValuePointer {
     pieceBytes: reader.varint(),
     valueBytes: reader.varint(),
   };
-}
-
-/** The values of one value file that a table refers to. */
-export interface ValueUse {
-  readonly file: number;
-  readonly values: number;
-  /** Total length of their records. */
-  readonly bytes: number;
 }
 
 /** Counts the pointers of a table while it is written. */

@@ -4,7 +4,7 @@ import { hasCode } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { encodeContext } from '../../../causality/context.ts';
 import { actorOf } from '../../../causality/dot.ts';
-import { DEFAULT_KEYSPACE } from '../../../replication/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { ProblemError } from '../problem.ts';
 import { keyIn, readCondition, refuseUnheeded, tagOf, writeGuardIn } from './key-request.ts';
 

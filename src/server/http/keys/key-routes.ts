@@ -24,8 +24,8 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts } from '../../explanation-text.ts';
-import { type EventSink, tellWrite } from '../../resp/events/keyspace-events.ts';
-import { DEFAULT_RESP_LIMITS } from '../../resp/limits.ts';
+import { type EventSink, tellWrite } from '../../resp/notify/keyspace-events.ts';
+import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
 import { AS_IT_IS, problems } from '../answer-schemas.ts';
 import {
   conditionFailed,

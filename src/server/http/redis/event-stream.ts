@@ -3,8 +3,8 @@
 // disconnected, as it is on the Redis port.
 
 import type { FastifyReply } from 'fastify';
-import { bytesOf, type Reply } from '../../resp/reply.ts';
-import { COPIED_BYTES_MAX } from '../../resp/resp-writer.ts';
+import { bytesOf, type Reply } from '../../resp/protocol/reply.ts';
+import { COPIED_BYTES_MAX } from '../../resp/protocol/resp-writer.ts';
 import { FREE_BYTES } from '../request-memory.ts';
 import { type SharedResources, textPieces } from '../response-body.ts';
 

@@ -16,9 +16,13 @@ import Type from 'typebox';
 import { KvorumError } from '../../../base/errors.ts';
 import type { AccessControl, Account } from '../../access/access-control.ts';
 import { findCommand } from '../../resp/command-table.ts';
-import { DEFAULT_RESP_LIMITS } from '../../resp/limits.ts';
-import { error, isError, isPushes, type Reply } from '../../resp/reply.ts';
-import { type ReplyPart, type Visit, WORDS_IN_FLIGHT_MAX } from '../../resp/visit.ts';
+import {
+  type ReplyPart,
+  type Visit,
+  WORDS_IN_FLIGHT_MAX,
+} from '../../resp/connection/http-session.ts';
+import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
+import { error, isError, isPushes, type Reply } from '../../resp/protocol/reply.ts';
 import { AS_IT_IS } from '../answer-schemas.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, type Problem, ProblemError, problemBody, STATUSES } from '../problem.ts';

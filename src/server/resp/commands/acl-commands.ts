@@ -14,11 +14,11 @@ import {
 } from '../../../access/user.ts';
 import { CATEGORIES, hasSpace, RuleError } from '../../../access/user-rules.ts';
 import type { AccessLogEntry } from '../../access/access-log.ts';
-import { type Call, type CommandEntry, commandGroup, type Row } from '../command.ts';
-import type { CommandIndex } from '../command-table.ts';
-import { denialOf } from '../denials.ts';
-import { changeReply } from '../error-replies.ts';
-import { error, errorWithBytes, map, OK, type Reply } from '../reply.ts';
+import { changeReply } from '../protocol/error-replies.ts';
+import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
+import { type Call, type CommandEntry, commandGroup, type Row } from '../session/command.ts';
+import type { CommandIndex } from '../session/command-index.ts';
+import { denialOf } from '../session/denials.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const OPEN_FLAGS = 'noscript loading stale';

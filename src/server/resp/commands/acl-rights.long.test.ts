@@ -4,10 +4,10 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { requires } from '../../../../test/tools.ts';
+import { requires } from '../../../../test/support/tools.ts';
 import { findCommand } from '../command-table.ts';
-import { splitInlineWords } from '../resp-parser.ts';
-import { RespWriter } from '../resp-writer.ts';
+import { splitInlineWords } from '../protocol/resp-parser.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { TestRedisServer } from './test-redis-server.ts';

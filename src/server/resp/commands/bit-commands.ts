@@ -9,9 +9,9 @@ import {
   refusalOf,
   sureLevel,
 } from '../../../node/store.ts';
-import { type Call, commandGroup, oneKey } from '../command.ts';
-import { isUnwritten, unwritten } from '../error-replies.ts';
-import { error, type Reply } from '../reply.ts';
+import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { error, type Reply } from '../protocol/reply.ts';
+import { type Call, commandGroup, oneKey } from '../session/command.ts';
 import { combineBits, firstBit, onesIn } from './bits.ts';
 import { TOO_BUSY } from './compare-and-set.ts';
 import { KeyAccess, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';

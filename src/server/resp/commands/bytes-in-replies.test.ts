@@ -4,8 +4,8 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { splitInlineWords } from '../resp-parser.ts';
-import { RespWriter } from '../resp-writer.ts';
+import { splitInlineWords } from '../protocol/resp-parser.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 

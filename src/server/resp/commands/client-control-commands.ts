@@ -1,9 +1,9 @@
 // CLIENT KILL, PAUSE, UNPAUSE and UNBLOCK: an operator's hand on the connections of a node.
 
-import type { Call, Row } from '../command.ts';
-import { error, OK, type Reply } from '../reply.ts';
-import type { Session } from '../server-state.ts';
-import { killOnOtherNodes, parseClientFilter } from '../shared/client-filter.ts';
+import { error, OK, type Reply } from '../protocol/reply.ts';
+import type { Call, Row } from '../session/command.ts';
+import type { Session } from '../session/session.ts';
+import { killOnOtherNodes, parseClientFilter } from './client-filter.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const control = (row: Omit<Row, 'flags' | 'categories'>): Row => ({

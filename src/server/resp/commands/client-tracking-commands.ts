@@ -1,10 +1,10 @@
 // CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: for clients that keep values themselves
-// (tracking/tracking.ts). The errors are those of Redis 7.0.
+// (notify/tracking.ts). The errors are those of Redis 7.0.
 
-import type { Call, Row } from '../command.ts';
-import { error, errorWithBytes, map, OK, type Reply } from '../reply.ts';
-import { nodeOfClient } from '../shared/client-filter.ts';
-import type { Tracker } from '../tracking/tracking.ts';
+import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
+import type { Call, Row } from '../session/command.ts';
+import type { Tracker } from '../session/session.ts';
+import { nodeOfClient } from './client-filter.ts';
 import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 
 const row = (part: Omit<Row, 'flags' | 'categories'>): Row => ({

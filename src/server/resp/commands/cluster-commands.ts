@@ -4,9 +4,9 @@
 import { type NodeId, SLOT_COUNT, type Slot, splitAddress } from '../../../base/ids.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { commandGroup, type Row } from '../command.ts';
-import { noAnswer } from '../error-replies.ts';
-import { error, map, type Reply } from '../reply.ts';
+import { noAnswer } from '../protocol/error-replies.ts';
+import { error, map, type Reply } from '../protocol/reply.ts';
+import { commandGroup, type Row } from '../session/command.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const CHANGING = 'nondeterministic_output';

@@ -8,11 +8,10 @@ import {
   type PutExpiry,
   sureLevel,
 } from '../../../node/store.ts';
-import type { Call } from '../command.ts';
-import { isUnwritten, unwritten } from '../error-replies.ts';
-import { error, OK, type Reply } from '../reply.ts';
-import { KeyAccess } from './key-access.ts';
-import { readRefusal } from './string-commands.ts';
+import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { error, OK, type Reply } from '../protocol/reply.ts';
+import type { Call } from '../session/command.ts';
+import { KeyAccess, readRefusal } from './key-access.ts';
 
 /** Another attempt follows only if somebody wrote the very same value again. */
 const ATTEMPTS_MAX = 100;

@@ -1,6 +1,6 @@
 // CONFIG: the parameters of Redis that clients and tools ask for, with the values that hold here.
 //
-// Few can be set; they hold on all nodes (shared/shared-settings.ts, and for `maxmemory`
+// Few can be set; they hold on all nodes (session/shared-settings.ts, and for `maxmemory`
 // Store.limits). Any parameter may be "set" to the value that it has, because many programs state
 // what they rely on: `CONFIG SET appendonly yes`.
 
@@ -11,12 +11,12 @@ import {
   SAMPLES_MAX,
   type SizeLimit,
 } from '../../../node/store.ts';
-import type { Call, Row } from '../command.ts';
-import { eventClassesIn } from '../events/event-classes.ts';
-import { error, errorWithBytes, map, OK, type Reply } from '../reply.ts';
+import { eventClassesIn } from '../notify/event-classes.ts';
+import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
 import { SCRIPT_MS_MAX } from '../scripts/slow-scripts.ts';
-import { freshCounters } from '../server-state.ts';
-import { NOTIFY } from '../shared/shared-settings.ts';
+import type { Call, Row } from '../session/command.ts';
+import { freshCounters } from '../session/counters.ts';
+import { NOTIFY } from '../session/shared-settings.ts';
 import { INT64_MAX, integer64, SYNTAX_ERROR } from './key-access.ts';
 
 const admin = (row: Omit<Row, 'flags' | 'categories'>): Row => ({

@@ -1,9 +1,9 @@
-// INCR and its family. The leader of the slot adds (replication/edit/add.ts), so no client has to
+// INCR and its family. The leader of the slot adds (datatypes/add.ts), so no client has to
 // try again because another was faster.
 
 import { integer64 } from '../../../base/integer64.ts';
-import { commandGroup, oneKey, type Row } from '../command.ts';
-import { error } from '../reply.ts';
+import { error } from '../protocol/reply.ts';
+import { commandGroup, oneKey, type Row } from '../session/command.ts';
 import { INT64_MIN, KeyAccess, NOT_AN_INTEGER } from './key-access.ts';
 
 const ROW = {

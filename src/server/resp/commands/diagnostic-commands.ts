@@ -1,9 +1,9 @@
 // What monitoring tools ask beside INFO: SLOWLOG, LATENCY, MEMORY, MODULE, MONITOR and DEBUG. The
 // replies have the form of Redis, because exporters and consoles take them apart.
 
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
-import { noAnswer } from '../error-replies.ts';
-import { error, errorWithBytes, map, OK, type Reply, simple } from '../reply.ts';
+import { noAnswer } from '../protocol/error-replies.ts';
+import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
+import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';

@@ -2,9 +2,9 @@
 // that all replicas agree on it. An expiry that is already past deletes the key.
 
 import type { Change, WriteOutcome } from '../../../node/store.ts';
-import { commandGroup, oneKey, type Row } from '../command.ts';
-import { isUnwritten, noAnswer, unwritten } from '../error-replies.ts';
-import { error, errorWithBytes, type Reply } from '../reply.ts';
+import { isUnwritten, noAnswer, unwritten } from '../protocol/error-replies.ts';
+import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
+import { commandGroup, oneKey, type Row } from '../session/command.ts';
 import { INT64_MAX, INT64_MIN, integer64, KeyAccess, NOT_AN_INTEGER } from './key-access.ts';
 
 const NEVER = 0;

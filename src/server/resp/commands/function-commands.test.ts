@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
-import { requires } from '../../../../test/tools.ts';
-import type { Reply } from '../reply.ts';
+import { requires } from '../../../../test/support/tools.ts';
+import type { Reply } from '../protocol/reply.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { TestRedisServer } from './test-redis-server.ts';

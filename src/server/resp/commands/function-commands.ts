@@ -2,14 +2,20 @@
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
-import { type Call, type CommandEntry, commandGroup, type Handler, type Row } from '../command.ts';
-import { changeReply, replyOf } from '../error-replies.ts';
-import { dumpOfLibraries, librariesIn } from '../rdb/dump.ts';
-import { error, errorWithBytes, map, OK, type Reply, simple } from '../reply.ts';
+import { dumpOfLibraries, librariesIn } from '../../../rdb/dump.ts';
+import { changeReply, replyOf } from '../protocol/error-replies.ts';
+import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { checkTotalBytes, type Library, LibraryError } from '../scripts/libraries.ts';
 import type { FindCommand } from '../scripts/script-calls.ts';
 import { findNodesWithoutLibraries, killEverywhere } from '../scripts/script-requests.ts';
 import type { RunningJob } from '../scripts/slow-scripts.ts';
+import {
+  type Call,
+  type CommandEntry,
+  commandGroup,
+  type Handler,
+  type Row,
+} from '../session/command.ts';
 import { integer64 } from './key-access.ts';
 import {
   CATEGORIES,

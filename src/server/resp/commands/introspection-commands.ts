@@ -2,11 +2,11 @@
 // routing from it.
 
 import { parseClientGlob } from '../../../base/glob.ts';
-import { type CommandEntry, commandGroup, type KeySpec, type Row } from '../command.ts';
-import { keysOf } from '../command-keys.ts';
-import type { CommandIndex } from '../command-table.ts';
-import { error, map, type Reply, simple } from '../reply.ts';
-import type { Redirect } from '../server-state.ts';
+import { error, map, type Reply, simple } from '../protocol/reply.ts';
+import { type CommandEntry, commandGroup, type KeySpec, type Row } from '../session/command.ts';
+import type { CommandIndex } from '../session/command-index.ts';
+import { keysOf } from '../session/command-keys.ts';
+import type { Redirect } from '../session/server-state.ts';
 import { SYNTAX_ERROR } from './key-access.ts';
 
 const NO_PLACES = { first: 0, last: 0, step: 0 };

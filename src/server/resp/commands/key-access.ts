@@ -5,23 +5,24 @@
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import type { GetOutcome } from '../../../node/store.ts';
 import {
   BatchedRequests,
   type Change,
   type Edit,
   edited,
-  type GetOutcome,
   type GetRequest,
   refusalOf,
   type WriteOutcome,
   type WriteRequest,
 } from '../../../node/store.ts';
-import type { Call } from '../command.ts';
-import { isUnwritten, unwritten } from '../error-replies.ts';
-import type { EventName } from '../events/event-classes.ts';
-import { type EventSink, tellWrite } from '../events/keyspace-events.ts';
-import { error, type Reply } from '../reply.ts';
-import type { RespCounters } from '../server-state.ts';
+import type { EventName } from '../notify/event-classes.ts';
+import { type EventSink, tellWrite } from '../notify/keyspace-events.ts';
+import { isUnwritten, noAnswer, unmerged, unwritten } from '../protocol/error-replies.ts';
+import type { Reply } from '../protocol/reply.ts';
+import { error } from '../protocol/reply.ts';
+import type { Call } from '../session/command.ts';
+import type { RespCounters } from '../session/counters.ts';
 
 type ReadOptions = Omit<GetRequest, 'keyspace' | 'key'>;
 type WriteOptions = Omit<WriteRequest, 'keyspace' | 'key' | 'change'>;
@@ -172,3 +173,12 @@ export { INT64_MAX, INT64_MIN, integer64 } from '../../../base/integer64.ts';
 
 export const NOT_AN_INTEGER: Reply = error('ERR value is not an integer or out of range');
 export const SYNTAX_ERROR: Reply = error('ERR syntax error');
+
+/** The error for a read that gave no usable value; undefined if it found a value or no key. */
+export function readRefusal(outcome: GetOutcome): Reply | undefined {
+  if (outcome.kind === 'no-answer') return noAnswer(outcome);
+  if (outcome.kind === 'found' && outcome.merge?.kind === 'unmerged') {
+    return unmerged(outcome.merge.why);
+  }
+  return undefined;
+}

@@ -2,9 +2,9 @@
 // command with several keys works on them in parallel (many-keys.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { allKeys, type Call, commandGroup, oneKey } from '../command.ts';
-import { noAnswer } from '../error-replies.ts';
-import { error, type Reply, simple } from '../reply.ts';
+import { noAnswer } from '../protocol/error-replies.ts';
+import { error, type Reply, simple } from '../protocol/reply.ts';
+import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
 import { KeyAccess } from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { DEFAULT_KEYSPACE } from '../../../replication/protocol/keyspace.ts';
-import type { Reply } from '../reply.ts';
+import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
+import type { Reply } from '../protocol/reply.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { TestStore } from '../test-store.ts';

@@ -32,9 +32,9 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts, explanationText } from '../../explanation-text.ts';
-import { type Call, commandGroup, oneKey } from '../command.ts';
-import { isUnwritten, noAnswer, unwritten } from '../error-replies.ts';
-import { error, map, type Reply, type ReplyNode } from '../reply.ts';
+import { isUnwritten, noAnswer, unwritten } from '../protocol/error-replies.ts';
+import { error, map, type Reply, type ReplyNode } from '../protocol/reply.ts';
+import { type Call, commandGroup, oneKey } from '../session/command.ts';
 import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];

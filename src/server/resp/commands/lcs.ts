@@ -2,9 +2,9 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { Clock } from '../../../host/host.ts';
-import type { Call } from '../command.ts';
-import { error, map, type Reply } from '../reply.ts';
-import { TimeSlices } from '../time-slices.ts';
+import { error, map, type Reply } from '../protocol/reply.ts';
+import type { Call } from '../session/command.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 
 /**

@@ -9,9 +9,9 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { commandGroup } from '../command.ts';
-import { noAnswer } from '../error-replies.ts';
-import { error, type Reply } from '../reply.ts';
+import { noAnswer } from '../protocol/error-replies.ts';
+import { error, type Reply } from '../protocol/reply.ts';
+import { commandGroup } from '../session/command.ts';
 import { integer64, SYNTAX_ERROR } from './key-access.ts';
 import { COUNT_MAX, cursorOf, keySelector, onlySlotOf, positionOf } from './scan-commands.ts';
 

@@ -8,11 +8,16 @@
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Change, GetOutcome, WriteOk, WriteOutcome } from '../../../node/store.ts';
-import type { Call } from '../command.ts';
-import { keyHash } from '../command-keys.ts';
-import { isUnwritten, replyOfThrown, type Unwritten, unwritten } from '../error-replies.ts';
-import { bytesOf, error, type Reply, streamedArray } from '../reply.ts';
-import { TimeSlices } from '../time-slices.ts';
+import {
+  isUnwritten,
+  replyOfThrown,
+  type Unwritten,
+  unwritten,
+} from '../protocol/error-replies.ts';
+import { bytesOf, error, type Reply, streamedArray } from '../protocol/reply.ts';
+import type { Call } from '../session/command.ts';
+import { keyHash } from '../session/command-keys.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { StagedStore } from '../transactions/staged-store.ts';
 import { KeyAccess } from './key-access.ts';
 

@@ -6,9 +6,9 @@ import {
   type LiveValue,
   millisOf,
 } from '../../../node/store.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
-import { noAnswer } from '../error-replies.ts';
-import { error, type Reply } from '../reply.ts';
+import { noAnswer } from '../protocol/error-replies.ts';
+import { error, type Reply } from '../protocol/reply.ts';
+import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { integer64, KeyAccess } from './key-access.ts';
 
 /** Redis embeds shorter strings in their object. */

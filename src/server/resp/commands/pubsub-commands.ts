@@ -1,20 +1,20 @@
 // SUBSCRIBE, PUBLISH and their kin. A message reaches all who listen, on whatever node: this one
-// tells its own clients at once, and asks the other nodes to tell theirs (pubsub/).
+// tells its own clients at once, and asks the other nodes to tell theirs (notify/).
 //
 // It is not kept. Who is cut off for a moment misses it, as with Redis.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
-import { allKeys, type Call, commandGroup, oneKey, type Row } from '../command.ts';
 import {
   checkChannelName,
   countOf,
   DEFAULT_SUBSCRIPTION_LIMITS,
   type Scope,
-} from '../pubsub/channels.ts';
-import { allNames, encodeQuestion, type Question, sumOf } from '../pubsub/server-questions.ts';
-import { errorWithBytes, type Reply, streamedArray } from '../reply.ts';
-import { TimeSlices } from '../time-slices.ts';
+} from '../notify/channels.ts';
+import { allNames, encodeQuestion, type Question, sumOf } from '../notify/server-questions.ts';
+import { errorWithBytes, type Reply, streamedArray } from '../protocol/reply.ts';
+import { allKeys, type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { SeenKeys } from './many-keys.ts';
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';

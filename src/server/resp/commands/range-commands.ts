@@ -2,11 +2,10 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { GetOutcome } from '../../../node/store.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
-import type { Reply } from '../reply.ts';
-import { KeyAccess, NOT_AN_INTEGER } from './key-access.ts';
+import type { Reply } from '../protocol/reply.ts';
+import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
+import { KeyAccess, NOT_AN_INTEGER, readRefusal } from './key-access.ts';
 import { longestCommonSubsequence } from './lcs.ts';
-import { readRefusal } from './string-commands.ts';
 
 const EMPTY = Buffer.alloc(0);
 

@@ -4,9 +4,9 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { after, before, it } from 'node:test';
-import { isAvailable, requires } from '../../../../test/tools.ts';
-import { splitInlineWords } from '../resp-parser.ts';
-import { RespWriter } from '../resp-writer.ts';
+import { isAvailable, requires } from '../../../../test/support/tools.ts';
+import { splitInlineWords } from '../protocol/resp-parser.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { TestRedisServer } from './test-redis-server.ts';

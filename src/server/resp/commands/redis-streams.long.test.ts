@@ -3,9 +3,9 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { isAvailable, requires } from '../../../../test/tools.ts';
+import { isAvailable, requires } from '../../../../test/support/tools.ts';
 import { seedsFrom } from '../../../base/test-repeats.ts';
-import { RespWriter } from '../resp-writer.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { drawCommand } from './test-drawn-commands.ts';

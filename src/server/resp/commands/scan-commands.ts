@@ -14,10 +14,10 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts
 import type { KeyPage, KeyPosition, OwnedRange, Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { FailureCause } from '../../write-failure.ts';
-import { type Call, commandGroup } from '../command.ts';
-import { describeUnwritten, isUnwritten, noAnswer, replyOf } from '../error-replies.ts';
-import { error, OK, type Reply, streamedArray } from '../reply.ts';
-import { TimeSlices } from '../time-slices.ts';
+import { describeUnwritten, isUnwritten, noAnswer, replyOf } from '../protocol/error-replies.ts';
+import { error, OK, type Reply, streamedArray } from '../protocol/reply.ts';
+import { type Call, commandGroup } from '../session/command.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';

@@ -2,18 +2,10 @@
 
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import {
-  type Call,
-  type CommandEntry,
-  commandGroup,
-  type Handler,
-  type KeySpec,
-  type Row,
-} from '../command.ts';
-import { replyOfRefusal } from '../error-replies.ts';
-import { HeldEvents } from '../events/keyspace-events.ts';
-import { missingInScript } from '../missing-commands.ts';
-import { error, OK, type Reply } from '../reply.ts';
+import { HeldEvents } from '../notify/keyspace-events.ts';
+import { replyOfRefusal } from '../protocol/error-replies.ts';
+import { missingInScript } from '../protocol/missing-commands.ts';
+import { error, OK, type Reply } from '../protocol/reply.ts';
 import { runScript, type ScriptJob } from '../scripts/run-script.ts';
 import { ScriptAborted } from '../scripts/script-aborted.ts';
 import { notCompiled, type Script, scriptOf } from '../scripts/script-cache.ts';
@@ -25,6 +17,14 @@ import {
   loadEverywhere,
 } from '../scripts/script-requests.ts';
 import type { Scripts } from '../scripts/scripts.ts';
+import {
+  type Call,
+  type CommandEntry,
+  commandGroup,
+  type Handler,
+  type KeySpec,
+  type Row,
+} from '../session/command.ts';
 import { atomically } from '../transactions/attempts.ts';
 import { StagedStore } from '../transactions/staged-store.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import type { NodeId } from '../../../base/ids.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
-import { KVORUM_VERSION } from '../server-state.ts';
+import { KVORUM_VERSION } from '../protocol/versions.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 

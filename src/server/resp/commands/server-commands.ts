@@ -3,10 +3,11 @@
 import { arch, platform, totalmem } from 'node:os';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import type { ClusterStatus, KeyFigures } from '../../../node/store.ts';
-import { type Call, commandGroup } from '../command.ts';
-import { totalCalls } from '../rate-meter.ts';
-import { error } from '../reply.ts';
-import { type CallCounts, KVORUM_VERSION, REDIS_VERSION } from '../server-state.ts';
+import { error } from '../protocol/reply.ts';
+import { KVORUM_VERSION, REDIS_VERSION } from '../protocol/versions.ts';
+import { type Call, commandGroup } from '../session/command.ts';
+import type { CallCounts } from '../session/counters.ts';
+import { totalCalls } from '../session/rate-meter.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 

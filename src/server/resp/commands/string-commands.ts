@@ -8,9 +8,9 @@
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { allKeys, type Call, commandGroup, oneKey } from '../command.ts';
-import { isUnwritten, noAnswer, unmerged, unwritten } from '../error-replies.ts';
-import { error, OK, type Reply } from '../reply.ts';
+import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { error, OK, type Reply } from '../protocol/reply.ts';
+import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
 import { setIfEqual } from './compare-and-set.ts';
 import {
   type ExpiryTime,
@@ -18,7 +18,7 @@ import {
   expiryTime,
   invalidExpireTime,
 } from './expiry-commands.ts';
-import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
+import { integer64, KeyAccess, readRefusal, SYNTAX_ERROR } from './key-access.ts';
 import { keyIndexesBackward, ManyKeys, SeenKeys } from './many-keys.ts';
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
@@ -157,15 +157,6 @@ function setAllIfAbsent(call: Call): Reply | Promise<Reply> {
 export function writtenCount(outcome: WriteOutcome): Reply {
   if (isUnwritten(outcome)) return unwritten(outcome);
   return outcome.kind === 'ok' ? 1 : 0;
-}
-
-/** The error for a read that gave no usable value; undefined if it found a value or no key. */
-export function readRefusal(outcome: GetOutcome): Reply | undefined {
-  if (outcome.kind === 'no-answer') return noAnswer(outcome);
-  if (outcome.kind === 'found' && outcome.merge?.kind === 'unmerged') {
-    return unmerged(outcome.merge.why);
-  }
-  return undefined;
 }
 
 /** The reply to GET. */

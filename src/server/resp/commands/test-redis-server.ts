@@ -1,12 +1,12 @@
 // A redis-server for one test file. It runs on a free loopback port without persistence, answers
 // raw RESP, and is stopped by its process id. A test that starts it declares `requires('redis7')`,
-// or the server that it asks for (test/tools.ts).
+// or the server that it asks for (test/support/tools.ts).
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
-import { toolPath } from '../../../../test/tools.ts';
+import { toolPath } from '../../../../test/support/tools.ts';
 
 const START_MS_MAX = 60_000;
 

@@ -3,17 +3,17 @@
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { keyspaceNumbered, sureLevel } from '../../../node/store.ts';
-import { allKeys, type Call, commandGroup } from '../command.ts';
-import { noAnswer, replyOf } from '../error-replies.ts';
-import { error, OK, type Reply } from '../reply.ts';
-import { TimeSlices } from '../time-slices.ts';
-import { exec } from '../transactions/exec.ts';
+import { noAnswer, replyOf } from '../protocol/error-replies.ts';
+import { error, OK, type Reply } from '../protocol/reply.ts';
+import { allKeys, type Call, commandGroup } from '../session/command.ts';
 import {
   forgetTransaction,
   OpenTransaction,
   unwatchAll,
   watchedBytes,
-} from '../transactions/open-transaction.ts';
+} from '../session/open-transaction.ts';
+import { TimeSlices } from '../session/time-slices.ts';
+import { exec } from '../transactions/exec.ts';
 import { versionOf } from '../transactions/staged-store.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';

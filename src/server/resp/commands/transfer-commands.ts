@@ -7,12 +7,11 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { Keyspace, LiveValue, VersionVector } from '../../../node/store.ts';
-import { type Call, commandGroup, oneKey, twoKeys } from '../command.ts';
-import { isUnwritten, unwritten } from '../error-replies.ts';
-import { dumpOf, valueIn } from '../rdb/dump.ts';
-import { error, isError, OK, type Reply } from '../reply.ts';
-import { KeyAccess, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
-import { readRefusal } from './string-commands.ts';
+import { dumpOf, valueIn } from '../../../rdb/dump.ts';
+import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { error, isError, OK, type Reply } from '../protocol/reply.ts';
+import { type Call, commandGroup, oneKey, twoKeys } from '../session/command.ts';
+import { KeyAccess, NOT_AN_INTEGER, readRefusal, SYNTAX_ERROR } from './key-access.ts';
 
 const NOT_UNDONE = error(
   'ERR indeterminate: another client deleted the source meanwhile, and the target may have its ' +

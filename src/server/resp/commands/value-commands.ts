@@ -2,8 +2,8 @@
 // SETNX, GETSET, GETDEL and GETEX.
 
 import type { Edit } from '../../../node/store.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
-import type { Reply } from '../reply.ts';
+import type { Reply } from '../protocol/reply.ts';
+import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import type { ExpiryUnit } from './expiry-commands.ts';
 import { KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 import {

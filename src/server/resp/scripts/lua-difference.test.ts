@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
-import { isAvailable, requires } from '../../../../test/tools.ts';
+import { isAvailable, requires } from '../../../../test/support/tools.ts';
 import { seedsFrom } from '../../../base/test-repeats.ts';
 import { TestRedisServer } from '../commands/test-redis-server.ts';
 import {

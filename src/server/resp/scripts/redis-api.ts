@@ -25,7 +25,7 @@ import {
   type Values,
   withStatus,
 } from '../../../lua/lua.ts';
-import { REDIS_VERSION } from '../server-state.ts';
+import { REDIS_VERSION } from '../protocol/versions.ts';
 import { tagged, toLua, withErrorCode } from './lua-conversion.ts';
 import { LOG_LEVELS, type ScriptHost } from './script-host.ts';
 import { type Protocol, toBuffer, VALUE_BYTES_MAX, ValueLimitError } from './script-values.ts';

@@ -3,12 +3,12 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { isAvailable, requires } from '../../../../test/tools.ts';
+import { isAvailable, requires } from '../../../../test/support/tools.ts';
 import { seedsFrom } from '../../../base/test-repeats.ts';
 import { findCommand } from '../command-table.ts';
 import { drawCommand } from '../commands/test-drawn-commands.ts';
 import { TestRedisServer } from '../commands/test-redis-server.ts';
-import { RespWriter } from '../resp-writer.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { withoutNanSigns } from './test-redis-comparison.ts';

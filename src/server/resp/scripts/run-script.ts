@@ -7,8 +7,8 @@
 // thread restarts in the same way on a worker thread (slow-scripts.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import type { Call } from '../command.ts';
-import { error, type Reply } from '../reply.ts';
+import { error, type Reply } from '../protocol/reply.ts';
+import type { Call } from '../session/command.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import { ScriptAborted } from './script-aborted.ts';
 import { isLongText, notCompiled, type Script } from './script-cache.ts';

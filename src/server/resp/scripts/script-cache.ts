@@ -3,7 +3,7 @@
 
 import { createHash } from 'node:crypto';
 import { printable } from '../../../base/byte-text.ts';
-import { error, type Reply } from '../reply.ts';
+import { error, type Reply } from '../protocol/reply.ts';
 
 export interface Script {
   readonly sha: string;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { casesOf } from '../../../base/test-repeats.ts';
-import type { Reply } from '../reply.ts';
+import type { Reply } from '../protocol/reply.ts';
 import { sha1Of } from './script-cache.ts';
 import { CompiledScripts } from './script-engine.ts';
 import type { ScriptHost } from './script-host.ts';

@@ -1,5 +1,5 @@
 // The requests about scripts that the Redis servers of the nodes send each other, in addition to
-// those about channels (pubsub/server-questions.ts). They let a script that one node has received
+// those about channels (notify/server-questions.ts). They let a script that one node has received
 // run on all nodes.
 //
 //   u8 kind

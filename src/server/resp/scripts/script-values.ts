@@ -3,7 +3,7 @@
 // byte, as in Lua.
 
 import { isUtf8 } from 'node:buffer';
-import { bytesOf, lineWithBytes, type Reply, type ReplyNode } from '../reply.ts';
+import { bytesOf, lineWithBytes, type Reply, type ReplyNode } from '../protocol/reply.ts';
 
 export type Protocol = 2 | 3;
 

@@ -5,7 +5,7 @@
 import { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
-import { error, type Reply } from '../reply.ts';
+import { error, type Reply } from '../protocol/reply.ts';
 import { ScriptAborted } from './script-aborted.ts';
 import type { ScriptInput, ScriptSource } from './script-engine.ts';
 import type { LogLevel, ScriptHost } from './script-host.ts';

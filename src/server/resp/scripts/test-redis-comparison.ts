@@ -1,7 +1,7 @@
 // Runs a script on our engine and on redis-server, and reports where their replies differ.
 
 import type { TestRedisServer } from '../commands/test-redis-server.ts';
-import { RespWriter } from '../resp-writer.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { notCompiled, sha1Of } from './script-cache.ts';
 import { CompiledScripts, runProgram } from './script-engine.ts';
 import type { ScriptHost } from './script-host.ts';

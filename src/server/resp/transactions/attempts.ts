@@ -6,43 +6,18 @@
 
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { descends, type GetOutcome } from '../../../node/store.ts';
-import type { Call } from '../command.ts';
-import { isUnwritten, noAnswer, replyOf, unwritten } from '../error-replies.ts';
-import { HeldEvents } from '../events/keyspace-events.ts';
-import { fitToHeap, SharedBudget } from '../limits.ts';
-import type { Reply } from '../reply.ts';
-import { TimeSlices, TurnWorkQuota } from '../time-slices.ts';
-import type { WatchedKey } from './open-transaction.ts';
+import { HeldEvents } from '../notify/keyspace-events.ts';
+import { isUnwritten, noAnswer, replyOf, unwritten } from '../protocol/error-replies.ts';
+import type { Reply } from '../protocol/reply.ts';
+import type { Call } from '../session/command.ts';
+import type { WatchedKey } from '../session/open-transaction.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { StagedStore } from './staged-store.ts';
 
-/** For the queued commands and the watched keys of all connections. */
-const MEMORY_BYTES_MAX = 256 * 1024 * 1024;
 /** Number of keys that are read at the same time before the work begins. */
 const LOADED_TOGETHER = 1_000;
 /** A watched key has changed. */
 const CHANGED: Reply = { kind: 'null-array' };
-
-/** What the transactions of all connections share. */
-export class TransactionLines {
-  readonly memory = new SharedBudget(fitToHeap(MEMORY_BYTES_MAX));
-  /** Scripts that become ready together must not all run in one turn of the event loop. */
-  readonly quota = new TurnWorkQuota();
-  readonly #lines = new Map<string, Promise<unknown>>();
-
-  /** Runs `work` after all earlier work with this name. */
-  async inLine<T>(name: string, work: () => Promise<T>): Promise<T> {
-    const before = this.#lines.get(name);
-    const over = Promise.withResolvers<void>();
-    this.#lines.set(name, over.promise);
-    try {
-      await before;
-      return await work();
-    } finally {
-      over.resolve();
-      if (this.#lines.get(name) === over.promise) this.#lines.delete(name);
-    }
-  }
-}
 
 export interface AtomicWork {
   readonly keyspace: KeyspaceNumber;

@@ -1,9 +1,9 @@
 import { equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SharedBudget } from '../limits.ts';
+import { SharedBudget } from '../protocol/limits.ts';
+import { forgetTransaction, QUEUED_WORDS_MAX } from '../session/open-transaction.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { TestStore } from '../test-store.ts';
-import { forgetTransaction, QUEUED_WORDS_MAX } from './open-transaction.ts';
 
 function connect() {
   const client = new TestConnection(new TestStore());

@@ -2,15 +2,15 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import type { Call } from '../command.ts';
-import { addsData, keysOf } from '../command-keys.ts';
-import { deniedTo } from '../denials.ts';
-import { replyOfRefusal, replyOfThrown } from '../error-replies.ts';
-import { runRecorded } from '../recorded-call.ts';
-import { bytesOf, error, type Reply, wholeReply } from '../reply.ts';
-import { TimeSlices } from '../time-slices.ts';
+import { replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
+import { bytesOf, error, type Reply, wholeReply } from '../protocol/reply.ts';
+import type { Call } from '../session/command.ts';
+import { addsData, keysOf } from '../session/command-keys.ts';
+import { deniedTo } from '../session/denials.ts';
+import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
+import { runRecorded } from '../session/recorded-call.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { atomically } from './attempts.ts';
-import type { OpenTransaction, QueuedCommand, WatchedKey } from './open-transaction.ts';
 
 /** The replies are kept until the commit, and are then written in one piece. */
 const REPLY_BYTES_MAX = 128 * 1024 * 1024;

@@ -1,0 +1,133 @@
+// Builds dist/, the contents of the npm package: JavaScript, because Node.js does not strip types
+// under node_modules, with all packages bundled, so that users install nothing else.
+//
+//   program/kvorum.js, …    the command line and the node; modules that load together share a file
+//   client/client.js .cjs   `kvorum/client` for import and for require, one file each
+//   client/client.d.ts …    its declarations
+//   licenses.txt            licences of the bundled packages
+//
+// `node scripts/build.js FOLDER` builds the program only, into that folder: for tests.
+
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import { rolldown } from 'rolldown';
+import { ROOT } from './checkout.js';
+import { runChild } from './child.js';
+import { licensesOf } from './licenses.js';
+
+const DIST = join(ROOT, 'dist');
+const CLIENT = 'src/client/kvorum-client.ts';
+/** Files that declare the types of the client; each may import earlier ones. */
+const DECLARATIONS = [
+  'base/errors.d.ts',
+  'client/kv-reply.d.ts',
+  'client/session.d.ts',
+  'client/kvorum-client.d.ts',
+];
+/**
+ * Matches `new URL('../bin/x.ts', import.meta.url)`, which names a module for a worker thread or
+ * for the browser, or another file that the browser gets.
+ */
+const FILE_URL = /new URL\('(\.[^']+\.(?:ts|html|css))', import\.meta\.url\)/g;
+
+/** Imported where they are used: as globals they are getters, which are called for each use. */
+const GLOBALS = { Buffer: ['node:buffer', 'Buffer'] };
+
+/** Makes files of their own of what is named by such a URL, and adapts the URLs. */
+const namedFiles = {
+  name: 'named-files',
+  transform(code, id) {
+    if (!id.startsWith(join(ROOT, 'src'))) return undefined;
+    return code.replace(FILE_URL, (_, specifier) => {
+      const path = fileURLToPath(new URL(specifier, pathToFileURL(id)));
+      const file = path.endsWith('.ts')
+        ? this.emitFile({ type: 'chunk', id: path })
+        : this.emitFile({
+            type: 'asset',
+            name: basename(path),
+            source: readFileSync(path),
+          });
+      return `new URL(import.meta.ROLLUP_FILE_URL_${file})`;
+    });
+  },
+};
+
+const [folder] = process.argv.slice(2);
+if (folder === undefined) await buildPackage();
+else await buildProgram(folder);
+
+async function buildPackage() {
+  rmSync(DIST, { recursive: true, force: true });
+  const program = await buildProgram(join(DIST, 'program'));
+  await bundle(CLIENT, { file: join(DIST, 'client/client.js') });
+  await bundle(CLIENT, { file: join(DIST, 'client/client.cjs'), format: 'cjs' });
+  const declarations = await clientDeclarations();
+  for (const name of ['client.d.ts', 'client.d.cts']) {
+    writeFileSync(join(DIST, 'client', name), declarations);
+  }
+  writeFileSync(join(DIST, 'licenses.txt'), licensesOf(program));
+}
+
+/** Builds kvorum.js and what it loads; returns the paths of all bundled modules. */
+function buildProgram(dir) {
+  const names = {
+    entryFileNames: '[name].js',
+    chunkFileNames: '[name].js',
+    assetFileNames: '[name][extname]',
+  };
+  return bundle('src/cli/kvorum.ts', { dir, ...names });
+}
+
+/** Returns the paths of all bundled modules. */
+async function bundle(entry, output) {
+  const input = join(ROOT, entry);
+  const bundler = await rolldown({
+    input,
+    cwd: ROOT,
+    platform: 'node',
+    plugins: [namedFiles],
+    transform: { inject: GLOBALS },
+  });
+  try {
+    const written = await bundler.write({ format: 'esm', comments: false, ...output });
+    return written.output.flatMap((chunk) => chunk.moduleIds ?? []);
+  } finally {
+    await bundler.close();
+  }
+}
+
+/**
+ * Writes the declarations into one file, because files that import each other would be for import
+ * only, or for require only.
+ */
+async function clientDeclarations() {
+  const folder = mkdtempSync(join(tmpdir(), 'kvorum-types-'));
+  try {
+    const tsc = join(ROOT, 'node_modules/typescript/bin/tsc');
+    const args = [tsc, '-p', join(ROOT, 'tsconfig.client.json'), '--outDir', folder];
+    const { code } = await runChild(process.execPath, args);
+    if (code !== 0) throw new Error('the declarations of the client could not be made');
+    const texts = DECLARATIONS.map((file) => readFileSync(join(folder, file), 'utf8'));
+    return asOneModule(texts, texts.at(-1));
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+/** Joins `texts` into one module, which exports only the exports of `door`, one of them. */
+function asOneModule(texts, door) {
+  const declared = [...door.matchAll(/^export (?:declare \w+|interface|type) (\w+)/gm)];
+  const types = [...door.matchAll(/^export type \{(.*)\} from/gm)];
+  const mixed = [...door.matchAll(/^export \{(.*)\} from/gm)];
+  const names = [
+    ...[...declared, ...mixed].flatMap(([, found]) => found.split(',')),
+    ...types.flatMap(([, found]) => found.split(',').map((name) => `type ${name.trim()}`)),
+  ];
+  const body = texts
+    .join('')
+    .replace(/^(import|export) .* from '.*';\n/gm, '')
+    .replace(/^export /gm, '');
+  return `${body}export { ${names.map((name) => name.trim()).join(', ')} };\n`;
+}

@@ -1,0 +1,60 @@
+// The files of this checkout, and whether its packages and its Node.js are installed.
+
+import { createHash } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { isAbleNode } from '../bin/node-version.js';
+
+export const ROOT = fileURLToPath(new URL('..', import.meta.url));
+export const STAMP = join(ROOT, 'node_modules', '.kvorum-setup');
+export const LOCK_FILE = join(ROOT, 'package-lock.json');
+
+/** Environment variable for `npm ci`: tells scripts/prepare.js that a checkout is being set up. */
+export const IN_SETUP = 'KVORUM_IN_SETUP';
+/**
+ * From this version on, Node.js runs Kvorum as well as the pinned one, which would need another
+ * process.
+ */
+const RECENT_NODE_MAJOR = 24;
+
+/** The target of `node_modules/.bin/node`. */
+export const PINNED_NODE = join(
+  ROOT,
+  'node_modules/node/bin',
+  process.platform === 'win32' ? 'node.exe' : 'node',
+);
+
+export function isSetUp(withTools) {
+  // Without a lock file, the program was copied by hand, packages included.
+  if (!existsSync(LOCK_FILE)) return true;
+  if (!existsSync(PINNED_NODE) && !isAbleNode()) return false;
+  const stamp = readIfThere(STAMP);
+  return stamp === stampFor(true) || (!withTools && stamp === stampFor(false));
+}
+
+/** The stamp for the packages that should be installed: the lock file, for this platform. */
+export function stampFor(withTools) {
+  const digest = createHash('sha256').update(readFileSync(LOCK_FILE)).digest('hex');
+  return `${digest} ${process.platform}-${process.arch}${withTools ? '' : ' to run'}\n`;
+}
+
+/** Path of the Node.js for child processes. */
+export function runtime() {
+  return existsSync(PINNED_NODE) ? PINNED_NODE : process.execPath;
+}
+
+/** Whether this process can run Kvorum; otherwise use runtime(). */
+export function mayRunHere() {
+  const major = Number(process.versions.node.split('.')[0]);
+  return major >= RECENT_NODE_MAJOR || runtime() === process.execPath;
+}
+
+export function readIfThere(path) {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch (error) {
+    if (error.code === 'ENOENT') return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,165 @@
+// Installs the packages of a checkout: `npm ci` once per lock file, with progress and a clear
+// message if it fails. Loaded only if setup.js finds something missing.
+//
+//   1 accept packages that were installed by hand from the same lock file: those of an image made
+//     with `npm ci --omit=dev` are enough to run, without network or write access
+//   2 wait for another set-up, if one is running
+//   3 npm ci
+//   4 check that there is a Node.js that can run Kvorum
+//   5 write the stamp, which skips all this the next time
+
+import { spawnSync } from 'node:child_process';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { isAbleNode, NODE_MIN } from '../bin/node-version.js';
+import * as checkout from './checkout.js';
+import { endAs, runChild } from './child.js';
+import { explain } from './install-trouble.js';
+import { showProgress } from './progress.js';
+import { withSetupLock } from './setup-lock.js';
+
+const OUTPUT_CHARS_MAX = 64 * 1024;
+
+export async function install(withTools) {
+  if (tookOver(withTools)) return;
+  if (!withTools && isImage()) {
+    say(`error: Kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}
+  fix:  build the image on a newer Node.js, or install its packages without --omit=dev, which
+        brings one`);
+    process.exit(1);
+  }
+  const onWait = (pid) => say(`Waiting for the set-up that process ${pid} is doing …`);
+  try {
+    await withSetupLock(join(checkout.ROOT, '.kvorum'), () => installHere(withTools), onWait);
+  } catch (error) {
+    say(`\nKvorum could not set itself up: ${error.message}`);
+    process.exit(1);
+  }
+}
+
+async function installHere(withTools) {
+  if (checkout.isSetUp(withTools) || tookOver(withTools)) return; // the other one did it
+  await npmCi();
+  requireRuntime();
+  writeFileSync(checkout.STAMP, checkout.stampFor(true));
+}
+
+/** Whether packages that were installed by hand are sufficient; if so, writes the stamp. */
+function tookOver(withTools) {
+  if (!isInstalledByHand(withTools) || !(isAbleNode() || pinnedTrouble() === undefined))
+    return false;
+  try {
+    writeFileSync(checkout.STAMP, checkout.stampFor(withTools));
+  } catch (error) {
+    // An image may be read-only. Then the packages are checked again at the next start.
+    if (!['EACCES', 'EPERM', 'EROFS'].includes(error.code)) throw error;
+  }
+  return true;
+}
+
+/**
+ * Whether only the packages for running were installed, on purpose. Then no start replaces them,
+ * least of all without a network.
+ */
+function isImage() {
+  return isInstalledByHand(false) && !existsSync(join(checkout.ROOT, 'node_modules/node'));
+}
+
+/** Whether node_modules matches the lock file, according to npm's own record. */
+function isInstalledByHand(withTools) {
+  const record = checkout.readIfThere(join(checkout.ROOT, 'node_modules', '.package-lock.json'));
+  if (record === undefined) return false;
+  const installed = JSON.parse(record).packages;
+  return wantedPackages(withTools).every(([path, wanted]) => {
+    const found = installed[path];
+    return found?.version === wanted.version && existsSync(join(checkout.ROOT, path));
+  });
+}
+
+/** [path, entry] of every package of the lock file that this kind of machine needs. */
+function wantedPackages(withTools) {
+  const packages = JSON.parse(readFileSync(checkout.LOCK_FILE, 'utf8')).packages;
+  return Object.entries(packages).filter(([path, entry]) => {
+    if (path === '' || (entry.dev === true && !withTools)) return false;
+    return entry.optional !== true || isForThisMachine(entry);
+  });
+}
+
+function isForThisMachine({ os, cpu, libc }) {
+  if (os !== undefined && !os.includes(process.platform)) return false;
+  if (cpu !== undefined && !cpu.includes(process.arch)) return false;
+  return libc === undefined || libc.includes(libcHere());
+}
+
+function libcHere() {
+  return process.report?.getReport().header.glibcVersionRuntime === undefined ? 'musl' : 'glibc';
+}
+
+async function npmCi() {
+  const done = showProgress('Setting up (once)', describeProgress(wantedPackages(true)));
+  let output = '';
+  const keep = (chunk) => {
+    output = (output + chunk).slice(-OUTPUT_CHARS_MAX);
+  };
+  // --include=dev: the runtime and the compiler are needed whatever NODE_ENV says.
+  const args = ['ci', '--include=dev', '--no-audit', '--no-fund'];
+  const options = {
+    cwd: checkout.ROOT,
+    env: { ...process.env, PATH: pathWithoutPackages(), [checkout.IN_SETUP]: '1' },
+    shell: process.platform === 'win32',
+    stdio: ['ignore', 'pipe', 'pipe'],
+  };
+  const result = await runChild('npm', args, options, (child) => {
+    child.stdout.setEncoding('utf8').on('data', keep);
+    child.stderr.setEncoding('utf8').on('data', keep);
+  }).catch((error) => ({ code: 1, signal: null, error }));
+  done(result.code === 0 ? 'done' : 'failed');
+  if (result.signal !== null) endAs(result);
+  if (result.code !== 0) throw new Error(explain(output, result.error));
+}
+
+/** npm deletes node_modules first, so it must not start programs from there. */
+function pathWithoutPackages() {
+  const parts = (process.env.PATH ?? '').split(delimiter);
+  return parts.filter((part) => !part.includes('node_modules')).join(delimiter);
+}
+
+function describeProgress(wanted) {
+  const manifests = wanted.map(([path]) => join(checkout.ROOT, path, 'package.json'));
+  return () => {
+    const there = manifests.filter((manifest) => existsSync(manifest)).length;
+    if (there === 0) return 'asking npm for the packages';
+    if (there < manifests.length) return `${there} of ${manifests.length} packages unpacked`;
+    return existsSync(checkout.PINNED_NODE)
+      ? 'finishing'
+      : `all packages unpacked, fetching the Node.js runtime (about 60 MB)`;
+  };
+}
+
+function requireRuntime() {
+  const trouble = pinnedTrouble();
+  if (trouble === undefined) return;
+  const what = existsSync(checkout.PINNED_NODE)
+    ? `the Node.js in node_modules/.bin does not work here (${trouble}).`
+    : 'npm installed the packages, but not the Node.js runtime (node_modules/.bin/node).';
+  if (isAbleNode()) {
+    say(`Note: ${what} Going on with this machine's own Node.js ${process.version}.`);
+    return;
+  }
+  throw new Error(`${what}
+  Why:        probably npm is told not to run install scripts (npm config get ignore-scripts).
+  What to do: run  npm rebuild node --ignore-scripts=false  and try again, or use a Node.js of
+              your own that is ${NODE_MIN} or newer (this one is ${process.version}).`);
+}
+
+/** Why the pinned Node.js does not start; undefined if it does. */
+function pinnedTrouble() {
+  const { status, error, stderr } = spawnSync(checkout.PINNED_NODE, ['--version'], {
+    encoding: 'utf8',
+  });
+  return status === 0 ? undefined : (error?.message ?? stderr.trim().split('\n')[0]);
+}
+
+function say(text) {
+  process.stderr.write(`${text}\n`);
+}

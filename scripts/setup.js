@@ -1,0 +1,18 @@
+// Checks within milliseconds whether this checkout is ready to run; if not, install.js prepares it.
+// Ready means that the packages of package-lock.json are installed (a stamp in node_modules has the
+// hash of the lock file) and that there is a Node.js that can run Kvorum: the one that the project
+// pins through npm, or the one that runs this file.
+//
+// Running Kvorum needs only the packages that its source imports; tests and packing need tools as
+// well.
+//
+// Everything in bin/ and scripts/ is plain JavaScript for Node.js >= 18.
+
+import { isSetUp } from './checkout.js';
+
+/** Resolves when the checkout is ready; prints why and exits when it cannot be made ready. */
+export async function ensureSetUp({ withTools }) {
+  if (isSetUp(withTools)) return;
+  const { install } = await import('./install.js');
+  await install(withTools);
+}

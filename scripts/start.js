@@ -1,0 +1,10 @@
+// `npm start`: a cluster of real processes on this machine. It accepts the options of `kvorum dev`:
+// `npm start -- --nodes 5`.
+
+import { join } from 'node:path';
+import { endWithNpm } from '../bin/parent.js';
+import { ROOT } from './checkout.js';
+import { runProgram } from './program.js';
+
+endWithNpm();
+await runProgram(join(ROOT, 'src/cli/kvorum.ts'), ['dev', ...process.argv.slice(2)]);

@@ -1,0 +1,392 @@
+// A cluster of real nodes in a simulated world: starts, stops and crashes them, and reads their
+// disks. A saboteur may wrap the host of a node. Canaries use this to break a node without a switch
+// in the product.
+
+import { createHash } from 'node:crypto';
+import type { UserRecord } from '../../src/access/user.ts';
+import { assert } from '../../src/base/assert.ts';
+import { messageOf } from '../../src/base/errors.ts';
+import type { Address, ClusterId, NodeId } from '../../src/base/ids.ts';
+import { type Dot, nodeNumberOf } from '../../src/causality/dot.ts';
+import type { Host } from '../../src/host/host.ts';
+import type { Outcome } from '../../src/node/control/controller.ts';
+import type { ScalingOptions } from '../../src/node/control/machines.ts';
+import { beginRejoin, finishRejoin, type Rejoin } from '../../src/node/identity/rejoin.ts';
+import { type Node, startNode } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import type { HintLimits } from '../../src/replication/replica/hint-store.ts';
+import type { EngineOptions } from '../../src/storage/open-engine.ts';
+import { joined, replaced } from '../../src/topology/steps.ts';
+import {
+  type Addresses,
+  type AgreedTopology,
+  type ClusterMember,
+  isPresent,
+  nodeNumberOf as numberOf,
+  PlacedTopology,
+} from '../../src/topology/topology.ts';
+import { Chronicle, holdersIn, readersIn } from '../oracles/topology-history.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import { type DiskImage, type DiskOwner, readImage } from './disk-image.ts';
+
+export const LATEST = DEFAULT_KEYSPACE.number;
+export const SIBLINGS = SIBLINGS_KEYSPACE.number;
+
+export const KEYSPACES: readonly Keyspace[] = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE];
+
+const CLUSTER_ID = 'c0ffee'.padEnd(32, '0') as ClusterId;
+const REQUEST_MS = 1_000;
+/** So short that slots are purged while clients write to them. */
+const PURGE_REST_MS = 200;
+/** Shorter than the rest, so that values are stripped before they are purged. */
+const EXPIRY_GRACE_MS = 50;
+const ANTI_ENTROPY_MS = 700;
+/** So small that a few hundred writes cause flushes and compactions all the time. */
+export const TINY_STORAGE: EngineOptions = {
+  memtableBytesMax: 1_024,
+  segmentBytesMax: 4_096,
+  blockCacheBytes: 4_096,
+  tableBytesTarget: 2_048,
+  // About a third of the values of the clients are as long.
+  largeValueBytes: 30,
+  verifies: 'all',
+  reserve: { kind: 'bytes', bytes: 100 },
+  scrubPeriodMs: 2_000,
+  // Long enough for crashes and returning slots to come before the flush.
+  givenUpWaitMs: 1_500,
+};
+
+/** Marks names of machines that only read the copy of a disk and run no node. */
+export const COPY_MARK = '~';
+
+export type Saboteur = (host: Host, name: string) => Host;
+
+export interface ClusterOptions {
+  readonly saboteur?: Saboteur;
+  readonly storage?: EngineOptions;
+  /** Milliseconds between two comparisons of replicas; 700 by default. */
+  readonly antiEntropyMs?: number;
+  /** How long a slot rests before it is purged; 200 by default. */
+  readonly purgeRestMs?: number;
+  /** How long an expired value keeps its bytes; 50 by default. */
+  readonly expiryGraceMs?: number;
+  /** Replaces the two default keyspaces. */
+  readonly keyspaces?: readonly Keyspace[];
+  /** Keyspaces of single nodes, by name, whose configuration differs from that of the others. */
+  readonly strayKeyspaces?: Readonly<Record<string, readonly Keyspace[]>>;
+  /** Data center of each node, in the order of names; by default all nodes are in one. */
+  readonly dataCenters?: readonly string[];
+  readonly hintLimits?: HintLimits;
+  /** Lets the number of nodes follow the traffic. */
+  readonly scaling?: ScalingOptions;
+  readonly relieveAfterMs?: number;
+  /** Where nodes are that know better than the topology, by name. */
+  readonly addresses?: Readonly<Record<string, Addresses>>;
+  /** Called for each node that has started, before anybody can ask it. */
+  readonly onStart?: (node: Node, name: string, host: Host) => Promise<void>;
+  /** Called with the users that the cluster has decided, whenever a node learns of them. */
+  readonly onUsers?: (users: readonly UserRecord[], name: string) => void;
+  /** Called for each node that stops or crashes. */
+  readonly onEnd?: (node: Node, name: string) => void;
+}
+
+export class SimCluster {
+  /** The members that take part, up or down. */
+  readonly names: string[];
+  readonly chronicle: Chronicle;
+  readonly #world: SimWorld;
+  readonly #topology: PlacedTopology;
+  /** All members that there ever were. */
+  readonly #everybody: Set<string>;
+  readonly #saboteur: Saboteur;
+  readonly #storage: EngineOptions;
+  readonly #antiEntropyMs: number;
+  readonly #options: ClusterOptions;
+  readonly #nodes = new Map<string, Node>();
+  /** The topologies by which the nodes that joined later begin, by name. */
+  readonly #joined = new Map<string, PlacedTopology>();
+  #copies = 0;
+
+  constructor(world: SimWorld, size: number, options: ClusterOptions = {}) {
+    this.#world = world;
+    this.#options = options;
+    this.#saboteur = options.saboteur ?? ((host) => host);
+    this.#storage = options.storage ?? TINY_STORAGE;
+    this.#antiEntropyMs = options.antiEntropyMs ?? ANTI_ENTROPY_MS;
+    this.names = Array.from({ length: size }, (_, index) => `n${index + 1}`);
+    const members = this.names.map((name, index) => member(name, options.dataCenters?.[index]));
+    const keyspaces = options.keyspaces ?? KEYSPACES;
+    const stated = { clusterId: CLUSTER_ID, epoch: 1, members, keyspaces };
+    this.#topology = new PlacedTopology(stated);
+    this.#everybody = new Set(this.names);
+    this.chronicle = new Chronicle(this.#topology);
+  }
+
+  /** Records which topologies the nodes that are up have taken. */
+  look(): void {
+    for (const [name, { topology }] of this.#nodes) {
+      this.chronicle.note(name, topology, this.#world.nowMs);
+    }
+    for (const { name } of this.chronicle.latest.members) this.#everybody.add(name);
+  }
+
+  /** The latest that any node has taken. */
+  get topology(): PlacedTopology {
+    this.look();
+    return this.chronicle.latest;
+  }
+
+  /** Names of the nodes that must get the writes of `keyspace/key`: its primaries at rest. */
+  holders(name: string): string[] {
+    return holdersIn(this.topology, name);
+  }
+
+  /** The lists of nodes of which a quorum may be read: one, except while the slot moves. */
+  readers(name: string): string[][] {
+    return readersIn(this.topology, name);
+  }
+
+  /** Whether the node has a copy from which anybody reads, of any slot. */
+  isRead(name: string): boolean {
+    const { members, slotCounts, layouts } = this.topology;
+    const index = members.findIndex((each) => each.name === name);
+    return layouts.length === 1 || (slotCounts[index] ?? 0) > 0;
+  }
+
+  /** Whether all these nodes are primaries of some slot together. */
+  shareSlots(...names: readonly string[]): boolean {
+    const { members, layouts } = this.topology;
+    const places = names.map((name) => members.findIndex((each) => each.name === name));
+    const isShared = (primaries: readonly number[]) =>
+      places.every((each) => primaries.includes(each));
+    return layouts.some((layout) => {
+      return layout.keyspaces.some((keyspace) => {
+        return layout.listsOf(keyspace).some(({ primaries }) => isShared(primaries));
+      });
+    });
+  }
+
+  nameOf(id: NodeId): string {
+    return this.everybody().find((name) => nodeId(name) === id) as string;
+  }
+
+  /** Those that have left or are lost too. */
+  everybody(): string[] {
+    return [...this.#everybody];
+  }
+
+  idOf(name: string): NodeId {
+    return nodeId(name);
+  }
+
+  /** Name of the node that created the dot. */
+  writerOf({ actor }: Dot): string {
+    const number = nodeNumberOf(actor);
+    return this.everybody().find((name) => numberOf(nodeId(name)) === number) as string;
+  }
+
+  /** The running node of that name; undefined while it is down or starting. */
+  node(name: string): Node | undefined {
+    return this.#nodes.get(name);
+  }
+
+  /** The nodes that are up. */
+  running(): Node[] {
+    return this.names.flatMap((name) => this.#nodes.get(name) ?? []);
+  }
+
+  /** Has a node that is up see to it that the cluster decides the change. */
+  async change(
+    change: (topology: AgreedTopology) => AgreedTopology,
+    asked = this.running()[0],
+  ): Promise<Outcome> {
+    assert(asked !== undefined, 'a node is up');
+    return await asked.changeTopology(change);
+  }
+
+  /**
+   * Adds a member by asking a node that is up, and starts it. It may take the place of another one,
+   * which leaves.
+   */
+  async join(
+    name: string,
+    { dataCenter, replaces }: { readonly dataCenter?: string; readonly replaces?: string } = {},
+    asked = this.running()[0],
+  ): Promise<boolean> {
+    const newcomer = member(name, dataCenter);
+    const outcome = await this.change((known) => {
+      const old = known.members.find((each) => each.name === replaces);
+      const isLeft = old === undefined || !isPresent(old);
+      return isLeft
+        ? joined(known, newcomer)
+        : replaced(known, newcomer, { id: old.id, to: 'leaving' });
+    }, asked);
+    // An earlier request for the same member may be decided too, and may have started it.
+    if (outcome.kind !== 'decided' || this.#world.node(name).isUp) return false;
+    const { configured: keyspaces } = this.#topology;
+    this.#joined.set(name, new PlacedTopology({ ...outcome.topology, keyspaces }));
+    if (!this.names.includes(name)) this.names.push(name);
+    return await this.start(name);
+  }
+
+  /** From here on the member takes no part: it has left, or is lost. Its machine goes on. */
+  dismiss(name: string): void {
+    this.#end(name);
+    this.names.splice(this.names.indexOf(name), 1);
+  }
+
+  /**
+   * Boots the machine and starts its node. Returns whether the node started: it may refuse its
+   * disk.
+   */
+  async start(name: string): Promise<boolean> {
+    const machine = this.#world.node(name);
+    const host = this.#saboteur(machine.boot(), name);
+    const keyspaces = this.#options.strayKeyspaces?.[name];
+    const options = {
+      topology: keyspaces
+        ? this.#placedWith(keyspaces)
+        : (this.#joined.get(name) ?? this.#topology),
+      self: nodeId(name),
+      requestMs: REQUEST_MS,
+      antiEntropyMs: this.#antiEntropyMs,
+      storage: this.#storage,
+      purgeRestMs: this.#options.purgeRestMs ?? PURGE_REST_MS,
+      expiryGraceMs: this.#options.expiryGraceMs ?? EXPIRY_GRACE_MS,
+      hintLimits: this.#options.hintLimits,
+      scaling: this.#options.scaling,
+      relieveAfterMs: this.#options.relieveAfterMs,
+      addresses: this.#options.addresses?.[name],
+      onUsers: (users: readonly UserRecord[]) => this.#options.onUsers?.(users, name),
+      onRejoin: (rejoin: Rejoin) => void this.#rejoin(name, host, rejoin),
+    };
+    try {
+      // A simulated disk has no subdirectories, so the files that are set aside are removed.
+      await finishRejoin(host, options.self, async (names) => {
+        for (const file of names) await host.disk.remove(file);
+      });
+      const node = await startNode(host, options);
+      if (this.#options.onStart !== undefined) await this.#options.onStart(node, name, host);
+      this.#nodes.set(name, node);
+      this.look();
+      return true;
+    } catch (error) {
+      host.log.error('start failed', { why: messageOf(error) });
+      machine.crash();
+      return false;
+    }
+  }
+
+  /** Restarts a node with an empty directory, as `kvorum start` does. */
+  async #rejoin(name: string, host: Host, rejoin: Rejoin): Promise<void> {
+    await this.#end(name)?.close();
+    await beginRejoin(host, rejoin, 'set-aside');
+    this.#world.node(name).crash();
+    await this.start(name);
+  }
+
+  #placedWith(keyspaces: readonly Keyspace[]): PlacedTopology {
+    const { clusterId, epoch, members } = this.#topology;
+    return new PlacedTopology({ clusterId, epoch, members, keyspaces });
+  }
+
+  crash(name: string): void {
+    this.#end(name);
+    this.#world.node(name).crash();
+  }
+
+  /** Closes the node. Returns whether it closed without an error of the disk. */
+  async stop(name: string, node = this.#end(name)): Promise<boolean> {
+    try {
+      await node?.close();
+      return true;
+    } catch {
+      return false;
+    } finally {
+      this.#world.node(name).crash();
+    }
+  }
+
+  /** Removes the node from those that clients can ask. */
+  #end(name: string): Node | undefined {
+    const node = this.#nodes.get(name);
+    this.#nodes.delete(name);
+    if (node !== undefined) this.#options.onEnd?.(node, name);
+    return node;
+  }
+
+  /** Whether the node, which is up, would send requests to the other. */
+  wouldAsk(name: string, other: string): boolean {
+    const state = this.#nodes.get(name)?.metrics().health.get(other)?.state;
+    return state === 'alive' || state === 'suspect';
+  }
+
+  /** Number of slots that the node is rebuilding; undefined while it is down. */
+  slotsRebuilding(name: string): number | undefined {
+    return this.#nodes.get(name)?.metrics().slotsRebuilding;
+  }
+
+  /** Whether no node that is up is rebuilding slots. A new cluster begins with rebuilding. */
+  isRebuilt(): boolean {
+    return this.running().every((node) => node.metrics().slotsRebuilding === 0);
+  }
+
+  /** Whether a failed sync has poisoned the log, so that the node must be restarted. */
+  isPoisoned(name: string): boolean {
+    return this.#nodes.get(name)?.metrics().engine.state === 'poisoned';
+  }
+
+  async closeAll(): Promise<void> {
+    for (const name of [...this.#nodes.keys()]) await this.stop(name);
+  }
+
+  /** Reads the disk of a node that is down. */
+  async contents(name: string): Promise<DiskImage> {
+    const machine = this.#world.node(name);
+    const image = await readImage(machine.boot(), this.#ownerOf(name));
+    machine.crash();
+    return image;
+  }
+
+  /**
+   * Reads what a power cut at this moment would leave on the disk of a node, if it loses everything
+   * that is not synced.
+   */
+  async durableContents(name: string): Promise<DiskImage> {
+    const backup = this.#world.node(name).directory.backup();
+    this.#copies += 1;
+    const machine = this.#world.node(`${name}${COPY_MARK}${this.#copies}`);
+    machine.directory.restore(backup);
+    const image = await readImage(machine.boot(), this.#ownerOf(name));
+    machine.crash();
+    return image;
+  }
+
+  #ownerOf(name: string): DiskOwner {
+    const isFirst = this.#topology.members.some((each) => each.name === name);
+    const first = isFirst ? this.#topology : (this.#joined.get(name) ?? this.chronicle.latest);
+    const topologyOf = (encoded: Buffer | undefined) => {
+      return encoded === undefined ? first : this.chronicle.placed(encoded);
+    };
+    const storage = this.#storage;
+    return { clusterId: CLUSTER_ID, nodeId: nodeId(name), topologyOf, storage };
+  }
+}
+
+function nodeId(name: string): NodeId {
+  return createHash('sha1').update(name).digest('hex') as NodeId;
+}
+
+function member(name: string, dataCenter = 'dc1'): ClusterMember {
+  return {
+    id: nodeId(name),
+    name,
+    host: name,
+    rack: 'r1',
+    dataCenter,
+    capacity: 1,
+    clientAddress: `${name}:7000` as Address,
+    httpAddress: `${name}:8000` as Address,
+    peerAddress: `${name}:9000` as Address,
+  };
+}

@@ -1,0 +1,63 @@
+// A node that a test plays. It takes the place of a member that is down, and sends what frames the
+// test likes: some that are damaged, or that the network has kept for long.
+
+import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
+import type { Address, ClusterId } from '../../src/base/ids.ts';
+import type { Endpoint } from '../../src/host/host.ts';
+import type { Node } from '../../src/node/node.ts';
+import { OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
+import type { Reply } from '../../src/protocol/messages.ts';
+import {
+  clusterTagOf,
+  type Message,
+  readHeader,
+  readMessage,
+  writeHeader,
+  writeMessage,
+} from '../../src/protocol/wire.ts';
+import { nodeNumberOf } from '../../src/topology/topology.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimCluster } from './cluster.ts';
+
+export class PlayedNode {
+  readonly number: number;
+  /** Those that have arrived. */
+  readonly replies: Reply[] = [];
+  /** The format number of the frame of each reply. */
+  readonly formats: number[] = [];
+  readonly #cluster: SimCluster;
+  readonly #opening: Promise<Endpoint>;
+
+  /** The member `name` must be down. */
+  constructor(world: SimWorld, cluster: SimCluster, name: string) {
+    this.number = nodeNumberOf(cluster.idOf(name));
+    this.#cluster = cluster;
+    const { network } = world.node(name).boot();
+    const onFrame = (frame: Buffer) => this.#hear(Buffer.from(frame));
+    this.#opening = network.open(addressOf(name), { onFrame, onLost: () => undefined });
+  }
+
+  async send(name: string, message: Message, capabilities = OWN_CAPABILITIES): Promise<void> {
+    const { clusterId, epoch } = (this.#cluster.node(name) as Node).cluster.status();
+    const frame = new ByteWriter();
+    const clusterTag = clusterTagOf(clusterId as ClusterId);
+    writeHeader(frame, { clusterTag, sender: this.number, epoch, capabilities });
+    writeMessage(frame, message);
+    (await this.#opening).send(addressOf(name), frame.view());
+  }
+
+  #hear(frame: Buffer): void {
+    const r = new ByteReader(frame);
+    readHeader(r);
+    while (r.left > 0) {
+      const message = readMessage(r);
+      if (message.kind !== 'reply') continue;
+      this.replies.push(message.reply);
+      this.formats.push(frame[0] as number);
+    }
+  }
+}
+
+function addressOf(name: string): Address {
+  return `${name}:9000` as Address;
+}

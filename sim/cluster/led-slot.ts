@@ -1,0 +1,54 @@
+// Three nodes with a linearizable keyspace, and a slot of it whose leader is known.
+
+import { ok } from 'node:assert/strict';
+import type { NodeId } from '../../src/base/ids.ts';
+import type { Node } from '../../src/node/node.ts';
+import type { WriteRequest } from '../../src/node/store.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import { type ClusterOptions, SimCluster } from './cluster.ts';
+
+/** Keys that begin with it are in the same slot. */
+export const KEY = Buffer.from('{slot}');
+
+export async function started(options: ClusterOptions = {}) {
+  const world = new SimWorld(1);
+  const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
+  const cluster = new SimCluster(world, 3, { keyspaces, storage: {}, ...options });
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
+  await world.runUntil(() => cluster.isRebuilt());
+  const node = (name: string) => cluster.node(name) as Node;
+  return { world, cluster, node };
+}
+
+export function put(key: Buffer, text: string): WriteRequest {
+  const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
+  return { keyspace: LINEAR.number, key, change };
+}
+
+/** What the node says of the key: its value, or the kind of another outcome. */
+export async function textOf(node: Node, key: Buffer = KEY): Promise<string> {
+  const found = await node.get({ keyspace: LINEAR.number, key });
+  return found.kind === 'found' ? String(found.values[0]?.value) : found.kind;
+}
+
+type Setting = Awaited<ReturnType<typeof started>>;
+
+/** The name of the node that leads the slot of the key, if `asked` is asked. */
+export async function leaderFor({ cluster, node, world }: Setting, asked: string, key = KEY) {
+  const read = await world.settle(node(asked).get({ keyspace: LINEAR.number, key }));
+  ok(read.kind !== 'no-answer');
+  return cluster.nameOf(read.receipt.nodes[0] as NodeId);
+}
+
+/** The name of the node that leads the slot of KEY, and those of the others. */
+export async function rolesIn(setting: Setting) {
+  const { cluster, node, world } = setting;
+  // Each of them gets to know the clock of the leader, too.
+  for (const name of cluster.names) await world.settle(node(name).write(put(KEY, 'first')));
+  const leader = await leaderFor(setting, 'n1');
+  const [next, last] = cluster.names.filter((name) => name !== leader) as [string, string];
+  return { leader, next, last };
+}

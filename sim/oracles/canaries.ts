@@ -1,0 +1,427 @@
+// Clusters that are broken on purpose. The oracle that each is meant for must catch it; otherwise
+// that oracle proves nothing. The product has no switch for this: a saboteur wraps the host of a
+// node, or a client sends something else than it records.
+
+import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
+import { type Address, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
+import { SlotSet } from '../../src/base/slot-set.ts';
+import { EMPTY_VECTOR } from '../../src/causality/version-vector.ts';
+import type { DiskFile, Endpoint, Host, Receiver, Sender } from '../../src/host/host.ts';
+import {
+  type Message,
+  readHeader,
+  readMessage,
+  setTime,
+  writeHeader,
+  writeMessage,
+} from '../../src/protocol/wire.ts';
+import { Summary } from '../../src/storage/slot-summary.ts';
+import {
+  decodeManifest,
+  encodeManifest,
+  MANIFEST_NAME,
+} from '../../src/storage/tables/manifest.ts';
+import { LATEST, type Saboteur } from '../cluster/cluster.ts';
+import { onlyFaults } from '../faults/fault-profile.ts';
+import type { ScenarioOptions } from '../runs/scenario.ts';
+
+/** A memtable that is never full: flushed writes would survive a log that loses its end. */
+const UNFLUSHED = { memtableBytesMax: 256 * 1024, blockCacheBytes: 4 * 1024 };
+
+/** Largest monotonic time at the first start of a node in a run. */
+const FIRST_START_MS_MAX = 13_000;
+
+export interface Canary {
+  readonly name: string;
+  /** Matches the finding that the oracle must report. */
+  readonly caughtAs: RegExp;
+  readonly options: ScenarioOptions;
+}
+
+export const CANARIES: readonly Canary[] = [
+  {
+    name: 'a disk that confirms syncs and does not sync',
+    caughtAs: /^lost:/,
+    options: { saboteur: lyingDisk, storage: UNFLUSHED, faultProfile: onlyFaults('hasPowerCuts') },
+  },
+  {
+    name: 'a disk that confirms syncs and does not sync, looked at when it does',
+    caughtAs: /^dishonest:/,
+    options: { saboteur: lyingDisk, storage: UNFLUSHED, faultProfile: onlyFaults() },
+  },
+  {
+    name: 'a replica that keeps nothing of what it is sent',
+    caughtAs: /^differs:/,
+    options: { saboteur: onlyOn('n2', (host) => tampering(host, { hear: storedElsewhere })) },
+  },
+  {
+    name: 'a fallback that keeps copies and forgets for whom',
+    caughtAs: /^left behind:/,
+    options: { saboteur: (host) => tampering(host, { hear: withoutHint }) },
+  },
+  {
+    name: 'a fallback that keeps copies and forgets for whom, looked at when it counts',
+    caughtAs: /^unaccounted:/,
+    options: { saboteur: (host) => tampering(host, { hear: withoutHint }) },
+  },
+  {
+    name: 'coordinators that never know how a write ended',
+    caughtAs: /^not served:/,
+    options: { saboteur: (host) => tampering(host, { say: asIndeterminate }) },
+  },
+  {
+    name: 'nodes that find everything the same',
+    caughtAs: /^differs:/,
+    options: { saboteur: (host) => tampering(host, { hear: withoutDifferences }) },
+  },
+  {
+    name: 'a node that takes no copies',
+    caughtAs: /^undelivered:/,
+    options: { saboteur: onlyOn('n1', (host) => tampering(host, { hear: notStored })) },
+  },
+  {
+    name: 'a cluster that never gets to the end of a round',
+    caughtAs: /^not forgotten:/,
+    options: { saboteur: (host) => tampering(host, { hear: withoutRound }) },
+  },
+  {
+    name: 'a client that claims contexts and sends none: false siblings',
+    caughtAs: /^false siblings:/,
+    options: { sends: () => [] },
+  },
+  {
+    name: 'a client that claims contexts and sends none: what it replaced stands',
+    caughtAs: /^came back:/,
+    options: { sends: () => [] },
+  },
+  {
+    name: 'a disk that forgets a table',
+    caughtAs: /^forgotten:/,
+    options: { saboteur: onlyOn('n1', withoutFirstTable) },
+  },
+  {
+    name: 'nodes that say that they have nothing',
+    caughtAs: /^stale:/,
+    options: { saboteur: (host) => tampering(host, { say: withoutVersion }) },
+  },
+  {
+    name: 'a disk that confirms syncs and does not sync, looked at when somebody reads',
+    caughtAs: /^premature:/,
+    options: { saboteur: lyingDisk, storage: UNFLUSHED, faultProfile: onlyFaults('hasClogs') },
+  },
+  {
+    name: 'a node whose counts do not follow its keys',
+    caughtAs: /^miscounted:/,
+    options: { saboteur: onlyOn('n1', miscounting) },
+  },
+  {
+    name: 'a client that claims a session and hands nothing back',
+    caughtAs: /^session:/,
+    options: { after: () => undefined },
+  },
+  {
+    name: 'a client that writes a key while its pipeline still reads it',
+    caughtAs: /^out of order:.* wrote later/,
+    options: { isHasty: true, load: { pipelines: 6, thinkMs: [5, 30] } },
+  },
+  {
+    name: 'nodes that never say what else they know',
+    caughtAs: /^(came back|stale): .*1\/blind/,
+    options: {
+      saboteur: (host) => tampering(host, { say: withoutContexts }),
+      faultProfile: onlyFaults('hasSlowNetwork'),
+      load: { pipelines: 6, thinkMs: [5, 30] },
+    },
+  },
+  {
+    name: 'a node that takes other topologies than were decided',
+    caughtAs: /^two topologies:/,
+    options: {
+      saboteur: onlyOn('n2', (host) => tampering(host, { hear: withOtherTopology })),
+      faultProfile: onlyFaults('hasMoves'),
+    },
+  },
+  {
+    name: 'a coordinator that denies what it did',
+    caughtAs: /^phantom:/,
+    options: { saboteur: (host) => tampering(host, { say: asNotApplied }) },
+  },
+];
+
+function onlyOn(name: string, saboteur: (host: Host) => Host): Saboteur {
+  return (host, node) => (node === name ? saboteur(host) : host);
+}
+
+/**
+ * Drops everything that is appended to a log after its first sync (of its header), in the first
+ * incarnation of the node only: after a clean close, a node does not open a log that has lost its
+ * end.
+ */
+function lyingDisk(host: Host): Host {
+  if (host.clock.monotonicMs() > FIRST_START_MS_MAX) return host;
+  return withFiles(host, 'log', (file) => {
+    let lostBytes = 0;
+    let isPastHeader = file.size() > 0;
+    return {
+      size: () => file.size() + lostBytes,
+      append: async (bytes) => {
+        if (!isPastHeader) return file.append(bytes);
+        lostBytes += bytes.length;
+      },
+      writeThrough: async (bytes, offset) => {
+        lostBytes = Math.max(lostBytes, offset + bytes.length - file.size());
+      },
+      sync: async () => {
+        isPastHeader = true;
+        return file.sync();
+      },
+    };
+  });
+}
+
+/** Every manifest counts one key too many in one slot. */
+function miscounting(host: Host): Host {
+  return withFiles(host, MANIFEST_NAME, (file) => ({
+    append: (bytes) => {
+      const manifest = decodeManifest(bytes);
+      const summary = Summary.from(manifest.summary);
+      summary.counts.grow({ keyspace: LATEST, slot: 0 as Slot }, 1);
+      return file.append(encodeManifest({ ...manifest, summary: summary.sealed() }));
+    },
+  }));
+}
+
+/** Every manifest lacks its first table. */
+function withoutFirstTable(host: Host): Host {
+  return withFiles(host, MANIFEST_NAME, (file) => ({
+    append: (bytes) => {
+      const manifest = decodeManifest(bytes);
+      return file.append(encodeManifest({ ...manifest, tables: manifest.tables.slice(1) }));
+    },
+  }));
+}
+
+/** Replaces some methods of all files whose names begin with `prefix`. */
+function withFiles(
+  host: Host,
+  prefix: string,
+  replace: (file: DiskFile) => Partial<DiskFile>,
+): Host {
+  const { disk } = host;
+  const opened = (file: DiskFile): DiskFile => {
+    if (!file.name.startsWith(prefix)) return file;
+    return delegating(file, replace(file));
+  };
+  const create = async (name: string) => opened(await disk.create(name));
+  const open = async (name: string) => opened(await disk.open(name));
+  return { ...host, disk: delegating(disk, { create, open }) };
+}
+
+/** `whole` with some of its methods replaced. */
+function delegating<T extends object>(whole: T, replaced: Partial<T>): T {
+  return new Proxy(whole, {
+    get(target, name) {
+      if (name in replaced) return Reflect.get(replaced, name);
+      const member = Reflect.get(target, name, target);
+      return typeof member === 'function' ? member.bind(target) : member;
+    },
+  });
+}
+
+interface Tampering {
+  readonly hear?: (message: Message) => Message;
+  readonly say?: (message: Message) => Message;
+}
+
+/** Changes messages that the node receives (`hear`) or sends (`say`). */
+export function tampering(host: Host, { hear, say }: Tampering): Host {
+  const heard = (receiver: Receiver): Receiver => ({
+    onFrame: (frame, from) => receiver.onFrame(changed(frame, hear), from),
+    onLost: (peer) => receiver.onLost(peer),
+  });
+  const spoken = (endpoint: Endpoint): Endpoint => ({
+    address: endpoint.address,
+    send: (to, frame, lane) => endpoint.send(to, changed(Buffer.from(frame), say), lane),
+    reconnect: (...silent) => endpoint.reconnect(...silent),
+    close: () => endpoint.close(),
+  });
+  return {
+    ...host,
+    network: {
+      open: async (address, receiver) => spoken(await host.network.open(address, heard(receiver))),
+    },
+  };
+}
+
+function changed(frame: Buffer, change: ((message: Message) => Message) | undefined): Buffer {
+  if (change === undefined) return frame;
+  const r = new ByteReader(frame);
+  const w = new ByteWriter();
+  const header = readHeader(r);
+  writeHeader(w, header);
+  setTime(w, header.time);
+  while (r.left > 0) writeMessage(w, change(readMessage(r)));
+  return w.copy();
+}
+
+/** Stores a copy under another key, and nothing of a batch, and acknowledges what it lacks. */
+function storedElsewhere(message: Message): Message {
+  if (message.kind !== 'request') return message;
+  const { request } = message;
+  if (request.kind === 'store-many') {
+    return { ...message, request: { ...request, items: Buffer.alloc(0) } };
+  }
+  if (request.kind !== 'store-copy') return message;
+  return { ...message, request: { ...request, key: Buffer.from('elsewhere') } };
+}
+
+function withoutVersion(message: Message): Message {
+  if (message.kind !== 'reply' || message.reply.kind !== 'version') return message;
+  return { ...message, reply: { kind: 'version', version: undefined } };
+}
+
+function withoutHint(message: Message): Message {
+  if (message.kind !== 'request' || message.request.kind !== 'store-hint') return message;
+  return { ...message, request: { ...message.request, kind: 'store-copy' } };
+}
+
+function withoutRound(message: Message): Message {
+  if (message.kind !== 'request' || message.request.kind !== 'open-purge') return message;
+  const { keyspace } = message.request;
+  const slots = Buffer.alloc(SLOT_COUNT / 8);
+  return { ...message, request: { kind: 'count-keys', keyspace, slots } };
+}
+
+/** A node that does not send purge watermarks for absent keys: for tombstone-gc.test.ts. */
+export function hidingWatermarks(host: Host): Host {
+  return tampering(host, { say: withoutWatermark });
+}
+
+function withoutWatermark(message: Message): Message {
+  if (message.kind !== 'reply') return message;
+  const { reply } = message;
+  if (reply.kind === 'version' && reply.version?.siblings.length === 0) {
+    return { ...message, reply: { ...reply, version: undefined } };
+  }
+  return message;
+}
+
+/** A node that does not say that it is being rebuilt: for rebuild.test.ts. */
+export function hidingRebuild(host: Host): Host {
+  return tampering(host, { say: withoutRebuildingFlag });
+}
+
+function withoutRebuildingFlag(message: Message): Message {
+  if (message.kind !== 'reply' || message.reply.kind !== 'version') return message;
+  const { kind, version } = message.reply;
+  return { ...message, reply: { kind, version } };
+}
+
+/** Records all frames that a node receives, to deliver them again in a later incarnation. */
+export class FrameReplay {
+  readonly #frames: [frame: Buffer, from: Sender][] = [];
+  #receiver: Receiver | undefined;
+  readonly saboteur = (host: Host): Host => {
+    const heard = (receiver: Receiver): Receiver => ({
+      onFrame: (frame, from) => {
+        this.#frames.push([Buffer.from(frame), from]);
+        receiver.onFrame(frame, from);
+      },
+      onLost: (peer) => receiver.onLost(peer),
+    });
+    const open = (address: Address, receiver: Receiver) => {
+      this.#receiver = receiver;
+      return host.network.open(address, heard(receiver));
+    };
+    return { ...host, network: { open } };
+  };
+
+  replay(): void {
+    for (const heard of this.#frames.splice(0)) this.#receiver?.onFrame(...heard);
+  }
+}
+
+/** All machines of a simulated cluster are in rack r1. */
+function withOtherTopology(message: Message): Message {
+  const changed = (topology: Buffer | undefined) => {
+    return topology && Buffer.from(topology.toString().replaceAll('"r1"', '"r2"'));
+  };
+  if (message.kind === 'reply' && message.reply.kind === 'topology') {
+    const { reply } = message;
+    return { ...message, reply: { ...reply, topology: changed(reply.topology) } };
+  }
+  if (message.kind !== 'request' || message.request.kind !== 'exchange-topology') return message;
+  const { request } = message;
+  return { ...message, request: { ...request, topology: changed(request.topology) } };
+}
+
+/**
+ * A node that takes no topology from others. They hear that it has theirs, and all slots that were
+ * due: for move-rules.long.test.ts.
+ */
+export function feigningTopologies(host: Host): Host {
+  let epoch = 1;
+  const hear = (message: Message): Message => {
+    if (message.kind === 'reply' && message.reply.kind === 'topology') {
+      return { ...message, reply: { ...message.reply, topology: undefined } };
+    }
+    if (message.kind !== 'request' || message.request.kind !== 'exchange-topology') return message;
+    epoch = Math.max(epoch, message.request.epoch);
+    return { ...message, request: { ...message.request, topology: undefined } };
+  };
+  const say = (message: Message): Message => {
+    if (message.kind === 'gossip' && message.gossip.kind !== 'digest') {
+      const heartbeats = message.gossip.heartbeats.map((each) => ({ ...each, epoch }));
+      return { ...message, gossip: { ...message.gossip, heartbeats } };
+    }
+    if (message.kind !== 'reply' || message.reply.kind !== 'topology') return message;
+    const handedOver = SlotSet.ALL.toBits();
+    return { ...message, reply: { ...message.reply, taken: epoch, handedOver } };
+  };
+  return tampering(host, { hear, say });
+}
+
+function withoutDifferences(message: Message): Message {
+  if (message.kind !== 'reply' || message.reply.kind !== 'digests') return message;
+  return { ...message, reply: { kind: 'digests', nodes: [] } };
+}
+
+/** Answers with its version instead of storing the copy. */
+function notStored(message: Message): Message {
+  if (message.kind !== 'request') return message;
+  const { request } = message;
+  if (request.kind === 'store-many') {
+    return { ...message, request: { ...request, kind: 'compare-many' } };
+  }
+  if (request.kind !== 'store-copy') return message;
+  const { keyspace, slot, key } = request;
+  return { ...message, request: { kind: 'read-version', keyspace, slot, key } };
+}
+
+/** A coordinator that takes every copy for equal to what it sent: for pruning.test.ts. */
+export function hidingContexts(host: Host): Host {
+  return tampering(host, { hear: withoutContexts });
+}
+
+/** Makes the replica that stored copies seem to know no other write. */
+function withoutContexts(message: Message): Message {
+  if (message.kind !== 'reply') return message;
+  const { kind } = message.reply;
+  if (kind === 'stored') return { ...message, reply: { kind, context: EMPTY_VECTOR } };
+  return kind === 'stored-many' ? { ...message, reply: { kind, others: [] } } : message;
+}
+
+function asIndeterminate(message: Message): Message {
+  if (message.kind !== 'reply' || message.reply.kind !== 'wrote') return message;
+  const outcome = { kind: 'indeterminate', needed: 2, got: 1 } as const;
+  return { ...message, reply: { kind: 'wrote', outcome } };
+}
+
+function asNotApplied(message: Message): Message {
+  if (message.kind !== 'reply' || message.reply.kind !== 'wrote') return message;
+  if (message.reply.outcome.kind !== 'ok') return message;
+  return {
+    ...message,
+    reply: { kind: 'wrote', outcome: { kind: 'not-applied', needed: 2, got: 1 } },
+  };
+}

@@ -1,0 +1,120 @@
+// Deletes without options travel in batches (replication/batch/plain-deletes.ts).
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { slotOf } from '../../src/ring/slot.ts';
+import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { PlainPipeline } from '../workloads/plain-pipeline.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`);
+
+class Deletes {
+  readonly world = new SimWorld(1);
+  readonly cluster: SimCluster;
+
+  constructor(size: number) {
+    this.cluster = new SimCluster(this.world, size, { storage: {} });
+  }
+
+  async start(): Promise<this> {
+    const { cluster, world } = this;
+    await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+    await world.runUntil(() => cluster.names.every((name) => !cluster.slotsRebuilding(name)));
+    await world.runFor(1_000);
+    // The first attempt makes a node read the clocks of the leaders.
+    for (const name of cluster.names) {
+      const pipeline = new PlainPipeline(cluster.node(name)!);
+      for (const key of KEYS) pipeline.delete(LATEST, `other-${key}`);
+    }
+    await world.runFor(100);
+    return this;
+  }
+
+  async put(name: string, keys: readonly string[], value = 'v'): Promise<void> {
+    const pipeline = new PlainPipeline(this.cluster.node(name)!);
+    for (const key of keys) assert.ok(pipeline.put(LATEST, key, value), key);
+    await this.world.settle(pipeline.done());
+  }
+
+  /** Resolves with the kinds of the outcomes. */
+  async send(name: string, keys: readonly string[]): Promise<string[]> {
+    const pipeline = new PlainPipeline(this.cluster.node(name)!);
+    for (const key of keys) assert.ok(pipeline.delete(LATEST, key), key);
+    await pipeline.done();
+    return pipeline.answers.map((each) => (each.kind === 'corrected' ? each.outcome.kind : ''));
+  }
+
+  async liveKeys(name: string, keys: readonly string[]): Promise<string[]> {
+    const node = this.cluster.node(name)!;
+    const reads = keys.map((key) => node.get({ keyspace: LATEST, key: Buffer.from(key) }));
+    const outcomes = await this.world.settle(Promise.all(reads));
+    return keys.filter((_, i) => outcomes[i]?.kind !== 'missing');
+  }
+
+  /** The keys whose slots the node leads. Only those are taken without being forwarded. */
+  ledBy(name: string): string[] {
+    const { topology } = this.cluster.node(name)!;
+    const keyspace = topology.keyspaces[LATEST]!;
+    return KEYS.filter((key) => {
+      const [first] = topology.primaries(keyspace, slotOf(Buffer.from(key)));
+      return topology.members[first as number]?.name === name;
+    });
+  }
+
+  get unbatched(): number {
+    const counts = this.cluster.running().map((node) => node.plain.counters.unbatched);
+    return counts.flatMap(Object.values).reduce((sum, count) => sum + count, 0);
+  }
+}
+
+for (const size of [1, 3, 5]) {
+  test(`of concurrent deletes on ${size} nodes exactly one finds each value`, async () => {
+    const deletes = await new Deletes(size).start();
+    const { cluster, world } = deletes;
+    await deletes.put('n1', KEYS);
+    await world.runFor(100);
+    const unbatched = deletes.unbatched;
+    const first = await world.settle(deletes.send('n1', KEYS));
+    assert.deepEqual(new Set(first), new Set(['ok']));
+    await world.runFor(50);
+    const again = await world.settle(deletes.send('n1', KEYS));
+    assert.deepEqual(new Set(again), new Set(['condition-failed']));
+    assert.equal(deletes.unbatched, unbatched);
+    await deletes.put('n1', KEYS);
+    const senders = ['n1', cluster.names.at(-1)!];
+    const kinds = await world.settle(Promise.all(senders.map((name) => deletes.send(name, KEYS))));
+    for (const [i, key] of KEYS.entries()) {
+      assert.deepEqual(kinds.map((each) => each[i]).sort(), ['condition-failed', 'ok'], key);
+    }
+    assert.deepEqual(await deletes.liveKeys('n1', KEYS), []);
+    await world.settle(cluster.closeAll());
+  });
+}
+
+test('a delete finds an acknowledged value that its leader lacks', async () => {
+  const deletes = await new Deletes(3).start();
+  const { cluster, world } = deletes;
+  const keys = deletes.ledBy('n1');
+  world.network.setLink('n2', 'n1', { delayMsMin: 200 });
+  await deletes.put('n2', keys);
+  assert.deepEqual(new Set(await world.settle(deletes.send('n1', keys))), new Set(['ok']));
+  await world.runFor(500);
+  assert.deepEqual(await deletes.liveKeys('n3', keys), []);
+  await world.settle(cluster.closeAll());
+});
+
+test('deletes whose leader is lost are repeated, but spare what was written since', async () => {
+  const deletes = await new Deletes(3).start();
+  const { cluster, world } = deletes;
+  const [rewritten, ...others] = deletes.ledBy('n1') as [string, ...string[]];
+  await deletes.put('n2', [rewritten, ...others]);
+  world.network.setLink('n2', 'n1', { delayMsMin: 200 });
+  const sending = deletes.send('n2', [rewritten, ...others]);
+  await world.runFor(20);
+  await deletes.put('n3', [rewritten], 'later');
+  cluster.crash('n1');
+  assert.deepEqual(await world.settle(sending), ['indeterminate', ...others.map(() => 'ok')]);
+  assert.deepEqual(await deletes.liveKeys('n3', [rewritten, ...others]), [rewritten]);
+  await world.settle(cluster.closeAll());
+});

@@ -1,0 +1,17 @@
+// Each oracle must catch a cluster that is broken on purpose. Such a cluster never heals, so its
+// run lasts until the time limits of the oracles, which is too long for CI.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CANARIES } from '../oracles/canaries.ts';
+import { runScenario } from '../runs/scenario.ts';
+
+for (const canary of CANARIES) {
+  test(`canary: ${canary.name}`, async () => {
+    for (let seed = 1; seed <= 40; seed++) {
+      const { findings } = await runScenario(seed, canary.options);
+      if (findings.some((finding) => canary.caughtAs.test(finding))) return;
+    }
+    assert.fail(`40 seeds did not catch it: the oracle of ${canary.caughtAs} is blind`);
+  });
+}

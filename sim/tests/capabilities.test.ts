@@ -1,0 +1,26 @@
+// A node follows the capabilities of a peer that restarts with another release.
+
+import { deepEqual } from 'node:assert/strict';
+import { test } from 'node:test';
+import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { PlayedNode } from '../cluster/fake-peer.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const PREVIOUS = CapabilitySet.of(['long-frames', 'batches', 'decrees', 'edits', 'transactions']);
+
+test('a peer gets the frames of its release after a downgrade and after an upgrade', async () => {
+  const world = new SimWorld(1);
+  const cluster = new SimCluster(world, 3);
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runFor(1_000);
+  cluster.crash('n3');
+  const peer = new PlayedNode(world, cluster, 'n3');
+  await world.runFor(1_000);
+  for (const [questionId, capabilities] of [PREVIOUS, OWN_CAPABILITIES, PREVIOUS].entries()) {
+    const message = { kind: 'request', questionId, request: { kind: 'read-clock' } } as const;
+    await world.settle(peer.send('n1', message, capabilities));
+    await world.runFor(500);
+  }
+  deepEqual(peer.formats, [13, 14, 13]);
+});

@@ -1,0 +1,120 @@
+// Hybrid time after restarts: a write that begins after another one was acknowledged wins, even if
+// the clock of the first coordinator was ahead and all nodes that knew its time have restarted.
+// Where the clocks are right, so is hybrid time.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { millisOf } from '../../src/causality/hybrid-clock.ts';
+import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { rolesIn, started } from '../cluster/led-slot.ts';
+import { WALL_MS_AT_START } from '../world/sim-clock.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const KEY = Buffer.from('k');
+const AHEAD_MS = 20_000;
+/** More than the limit up to which a node follows times that are ahead of its clock. */
+const BACK_MS = 100_000;
+
+class Cluster {
+  readonly world = new SimWorld(1);
+  readonly #cluster = new SimCluster(this.world, 3);
+
+  async start(): Promise<void> {
+    const { names } = this.#cluster;
+    await this.world.settle(Promise.all(names.map((name) => this.#cluster.start(name))));
+    await this.untilAlive(names.length);
+  }
+
+  /** Waits until each of these nodes sees `count` members alive. */
+  untilAlive(count: number, among: readonly string[] = this.#cluster.names): Promise<void> {
+    const isSeen = (name: string) => this.#cluster.node(name)?.metrics().membersAlive === count;
+    return this.world.runUntil(() => among.every(isSeen));
+  }
+
+  cutPower(): void {
+    for (const name of this.#cluster.names) this.#cluster.crash(name);
+  }
+
+  async restart(name: string): Promise<void> {
+    this.#cluster.crash(name);
+    await this.world.settle(this.#cluster.start(name));
+    await this.untilAlive(this.#cluster.names.length);
+  }
+
+  /**
+   * Writes, and waits until all live replicas have the value durably: here W of them are not
+   * enough.
+   */
+  async put(name: string, value: string): Promise<void> {
+    const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
+    const request = { keyspace: LATEST, key: KEY, change };
+    const outcome = await this.world.settle(this.#nodeOf(name).write(request));
+    assert.ok(outcome.kind === 'ok', outcome.kind);
+    await this.world.settle(outcome.receipt.settled);
+  }
+
+  /** The answer of each node to a read from all replicas. */
+  async values(): Promise<string[]> {
+    const { names } = this.#cluster;
+    const asked = names.map((name) =>
+      this.#nodeOf(name).get({ keyspace: LATEST, key: KEY, r: names.length }),
+    );
+    const outcomes = await this.world.settle(Promise.all(asked));
+    return outcomes.map((got) => (got.kind === 'found' ? String(got.values[0]?.value) : got.kind));
+  }
+
+  #nodeOf(name: string) {
+    const node = this.#cluster.node(name);
+    assert.ok(node !== undefined, `${name} is running`);
+    return node;
+  }
+}
+
+test('a node restarts with its clock set back and writes its own key again', async () => {
+  const cluster = new Cluster();
+  const { quartz } = cluster.world.node('n1');
+  quartz.setSkew(AHEAD_MS);
+  await cluster.start();
+  await cluster.put('n1', 'first');
+  quartz.setSkew(AHEAD_MS - BACK_MS);
+  await cluster.restart('n1');
+  await cluster.put('n1', 'second');
+  assert.deepEqual(await cluster.values(), ['second', 'second', 'second']);
+});
+
+test('all restart, and a node that missed a write from a fast clock overwrites it', async () => {
+  const cluster = new Cluster();
+  const { network } = cluster.world;
+  cluster.world.node('n2').quartz.setSkew(AHEAD_MS);
+  await cluster.start();
+  network.isolate('n1');
+  await cluster.untilAlive(2, ['n2', 'n3']);
+  await cluster.put('n2', 'first');
+  cluster.cutPower();
+  cluster.world.node('n2').quartz.setSkew(0);
+  network.healAll();
+  await cluster.start();
+  await cluster.put('n1', 'second');
+  assert.deepEqual(await cluster.values(), ['second', 'second', 'second']);
+});
+
+test('terms of a linearizable keyspace do not put the times of other writes ahead', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  // Each new term is 16 seconds later than the one before.
+  for (let term = 0; term < 3; term++) {
+    const { leader } = await rolesIn(setting);
+    cluster.crash(leader);
+    await world.settle(cluster.start(leader));
+    await world.runFor(2_000);
+  }
+  const change = { kind: 'put', value: Buffer.from('now'), expiresAt: 0 } as const;
+  for (const name of cluster.names) {
+    const at = { keyspace: LATEST, key: Buffer.from(name) };
+    await world.settle(node(name).write({ ...at, change }));
+    const read = await world.settle(node(name).get(at));
+    assert.ok(read.kind === 'found' && read.values[0] !== undefined);
+    const aheadMs = millisOf(read.values[0].time) - WALL_MS_AT_START - world.nowMs;
+    assert.ok(aheadMs < 10, `${name} is ${aheadMs} ms ahead`);
+  }
+});

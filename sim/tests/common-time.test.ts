@@ -1,0 +1,104 @@
+// The clock of one node is an hour off. Keys expire when they should, whichever node is asked, and
+// no live key is purged. All nodes, the one with the wrong clock included, name it in a warning.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const HOUR_MS = 3_600_000;
+const KEY = Buffer.from('k');
+
+class Story {
+  readonly world: SimWorld;
+  readonly cluster: SimCluster;
+  readonly warnings: string[] = [];
+
+  constructor(size: number, copies = 3) {
+    const hear = (line: { node: string; event: string; fields: object }) => {
+      if (!line.event.startsWith('clock')) return;
+      this.warnings.push(`${line.node}: ${line.event}, ${(line.fields as { of: string }).of}`);
+    };
+    this.world = new SimWorld(size, { hear });
+    const keyspaces = [{ ...DEFAULT_KEYSPACE, n: copies, r: 1, w: copies }];
+    this.cluster = new SimCluster(this.world, size, { keyspaces });
+  }
+
+  async start(names = this.cluster.names): Promise<void> {
+    await this.world.settle(Promise.all(names.map((name) => this.cluster.start(name))));
+    await this.world.runFor(1_000);
+  }
+
+  /** Writes like the servers do for `SET k v EX seconds`. */
+  async set(name: string, seconds: number): Promise<void> {
+    const node = this.cluster.node(name);
+    ok(node !== undefined);
+    const expiresAt = node.wallMs() + seconds * 1_000;
+    const change = { kind: 'put', value: Buffer.from('v'), expiresAt } as const;
+    const outcome = await this.world.settle(node.write({ keyspace: LATEST, key: KEY, change }));
+    equal(outcome.kind, 'ok');
+  }
+
+  /** The answer of each running node. */
+  async answers(): Promise<string> {
+    const asked = this.cluster.running().map((node) => node.get({ keyspace: LATEST, key: KEY }));
+    return (await this.world.settle(Promise.all(asked))).map(({ kind }) => kind).join(' ');
+  }
+}
+
+test('a clock that is an hour off changes no expiry', async () => {
+  for (const skewMs of [HOUR_MS, -HOUR_MS]) {
+    const story = new Story(3);
+    const { world, cluster } = story;
+    world.node('n2').quartz.setSkew(skewMs);
+    await story.start();
+    for (const writer of cluster.names) {
+      await story.set(writer, 8);
+      equal(await story.answers(), 'found found found', writer);
+      await world.runFor(6_000);
+      equal(await story.answers(), 'found found found', writer);
+      await world.runFor(4_000);
+      equal(await story.answers(), 'missing missing missing', writer);
+    }
+    const warned = cluster.names.map((name) => `${name}: clock differs, n2`);
+    deepEqual(story.warnings.toSorted(), warned, 'each node names it, once');
+    const named = cluster.running().map((node) =>
+      node
+        .warnings()
+        .map((each) => each.name)
+        .join(),
+    );
+    deepEqual(named, ['n2', 'n2', 'n2']);
+    await world.settle(cluster.closeAll());
+  }
+});
+
+test('a clock that jumps while its node runs hides nothing for an instant', async () => {
+  const story = new Story(3);
+  await story.start();
+  await story.set('n1', 60);
+  story.world.node('n3').quartz.jump(HOUR_MS);
+  equal(await story.answers(), 'found found found');
+  await story.world.settle(story.cluster.closeAll());
+});
+
+test('a node that starts alone with a wrong clock purges nothing', async () => {
+  const story = new Story(2, 1);
+  const { world, cluster } = story;
+  await story.start();
+  await story.set('n1', 600);
+  await world.settle(cluster.stop('n1'));
+  await world.settle(cluster.stop('n2'));
+  for (const name of cluster.names) world.node(name).quartz.setSkew(HOUR_MS);
+  // Each runs alone, because it is unknown which of them has the only copy.
+  for (const name of cluster.names) {
+    await story.start([name]);
+    await world.runFor(30_000);
+    await world.settle(cluster.stop(name));
+  }
+  for (const name of cluster.names) world.node(name).quartz.setSkew(0);
+  await story.start();
+  equal(await story.answers(), 'found found');
+  await world.settle(cluster.closeAll());
+});

@@ -1,0 +1,253 @@
+// A leader is cut off when it has written a transaction to its own copies, and lost while it hands
+// over what the others have missed, key by key. Whoever leads next ends the transaction. If the
+// leader has written nothing yet, it does so only if nobody has changed a key since.
+
+import { deepEqual, equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import { fromMillis } from '../../src/causality/hybrid-clock.ts';
+import type { VersionVector } from '../../src/causality/version-vector.ts';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { begunItem, encodeIntent, intentKeyOf } from '../../src/replication/leader/intent.ts';
+import { slotOf } from '../../src/ring/slot.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { type DiskPace, SSD } from '../world/sim-directory.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const KEYS = ['{slot}a', '{slot}b'].map((key) => Buffer.from(key));
+/** So long that each of them gets a frame of its own. */
+const VALUE_BYTES = 100_000;
+const SLOT = slotOf(KEYS[0] as Buffer);
+const INTENT_KEY = intentKeyOf(SLOT);
+
+async function opened({ number: keyspace }: Keyspace, purgeRestMs = 3_600_000) {
+  const world = new SimWorld(1);
+  const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
+  // Only the leader hands over copies.
+  const options = { keyspaces, storage: {}, antiEntropyMs: 3_600_000, purgeRestMs };
+  const cluster = new SimCluster(world, 3, options);
+  await world.settle(Promise.all(cluster.names.map((each) => cluster.start(each))));
+  await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
+  await world.runUntil(() => cluster.isRebuilt());
+  await world.runFor(2_000);
+
+  const contexts: VersionVector[] = [];
+  const read = async (node: Node) => {
+    const found: string[] = [];
+    for (const [place, key] of KEYS.entries()) {
+      const outcome = await node.get({ keyspace, key });
+      contexts[place] = outcome.kind === 'no-answer' ? [] : outcome.context;
+      found.push(outcome.kind === 'found' ? `${outcome.values[0]?.value}`.trim() : outcome.kind);
+    }
+    return found;
+  };
+  const transact = async (node: Node, text?: string) => {
+    const value = text === undefined ? undefined : Buffer.from(text.padEnd(VALUE_BYTES));
+    const items = KEYS.map((key, place) => {
+      const change = value && ({ kind: 'put', value, expiresAt: 0 } as const);
+      return { key, context: contexts[place] ?? [], change };
+    });
+    return (await node.transact({ keyspace, items }, false)).kind;
+  };
+  const [first] = cluster.running() as [Node];
+  equal(await world.settle(transact(first, 'old')), 'ok');
+  deepEqual(await world.settle(read(first)), ['old', 'old']);
+  equal(await world.settle(first.countKeys(keyspace)), 2, 'the intent is no key');
+
+  const write = async (node: Node, place: number, text: string) => {
+    const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
+    const [key, context] = [KEYS[place] as Buffer, contexts[place] as VersionVector];
+    const request = { keyspace, key, change, context, condition: 'unchanged' } as const;
+    equal((await world.settle(node.write(request))).kind, 'ok');
+  };
+  /** What a transaction has read was so at one moment. */
+  const readTogether = async (node: Node) => {
+    let found: string[];
+    do found = await world.settle(read(node));
+    while ((await world.settle(transact(node))) !== 'ok');
+    return found;
+  };
+  return { cluster, contexts, first, read, readTogether, transact, world, write };
+}
+
+interface Course {
+  /** Somebody writes the key that the others got before the next transaction. */
+  readonly isOverwritten?: boolean;
+  /** The others take so long to store the intent that the slot is purged meanwhile. */
+  readonly isPurged?: boolean;
+}
+
+async function interrupted(
+  keyspace: Keyspace,
+  { isOverwritten = false, isPurged = false }: Course = {},
+): Promise<void> {
+  const { cluster, first, read, readTogether, transact, world, write } = await opened(
+    keyspace,
+    isPurged ? 50 : undefined,
+  );
+  const setPace = (names: readonly string[], pace: DiskPace) => {
+    for (const name of names) world.node(name).directory.setPace(pace);
+  };
+  let leader = '';
+  world.network.onFrame = (from, _, frame) => {
+    if (!frame.includes('new ') || leader !== '') return;
+    if (frame.includes(INTENT_KEY)) {
+      const others = cluster.names.filter((name) => name !== from);
+      if (isPurged) setPace(others, { ...SSD, syncMs: 400 });
+      return;
+    }
+    leader = from;
+    world.network.isolate(from);
+  };
+  equal(await world.settle(transact(first, 'new')), 'indeterminate');
+  setPace(cluster.names, SSD);
+
+  let isHalf = false;
+  world.network.onFrame = (from, _, frame) => {
+    // The intent has the values too, and may be handed over first.
+    if (from !== leader || !frame.includes('new ') || frame.includes(INTENT_KEY)) return;
+    const isLost = { lossChance: 1 };
+    if (isHalf) for (const to of cluster.names) world.network.setLink(from, to, isLost);
+    isHalf = true;
+  };
+  world.network.rejoin(leader);
+  await world.runUntil(() => isHalf, 20_000);
+  await world.runFor(1_500);
+  cluster.crash(leader);
+  await world.runFor(3_000);
+
+  const [next] = cluster.running() as [Node];
+  const expected = ['new', 'new'];
+  if (isOverwritten) {
+    const place = (await world.settle(read(next))).indexOf('new');
+    expected[place] = 'newer';
+    await write(next, place, 'newer');
+  }
+  deepEqual(await readTogether(next), expected);
+  await world.settle(cluster.closeAll());
+}
+
+for (const keyspace of [DEFAULT_KEYSPACE, LINEAR]) {
+  test(`a transaction is done as a whole: ${keyspace.name}`, () => interrupted(keyspace));
+}
+
+test('the same if somebody overwrites a part of it before', () => {
+  return interrupted(DEFAULT_KEYSPACE, { isOverwritten: true });
+});
+
+for (const keyspace of [DEFAULT_KEYSPACE, LINEAR]) {
+  test(`the same if the slot is purged before it writes: ${keyspace.name}`, () => {
+    return interrupted(keyspace, { isPurged: true });
+  });
+}
+
+test('a transaction that has not begun is not done after another write of a key', async () => {
+  const { cluster, first, read, readTogether, transact, world, write } =
+    await opened(DEFAULT_KEYSPACE);
+  let leader = '';
+  world.network.onFrame = (from, _, frame) => {
+    if (leader !== '' || !frame.includes('new ')) return;
+    leader = from;
+    world.network.isolate(from);
+  };
+  equal(await world.settle(transact(first, 'new')), 'indeterminate');
+  world.network.rejoin(leader);
+  await world.runFor(8_000);
+  const node = cluster.node(leader) as Node;
+  deepEqual(await world.settle(read(node)), ['old', 'old']);
+  await write(node, 0, 'newer');
+  deepEqual(await readTogether(node), ['newer', 'old']);
+  await world.settle(cluster.closeAll());
+});
+
+test('a lost leader that returns does not undo what followed its transaction', async () => {
+  const { cluster, contexts, first, read, readTogether, transact, world } =
+    await opened(DEFAULT_KEYSPACE);
+  const keyspace = DEFAULT_KEYSPACE.number;
+  await world.settle(first.write({ keyspace, key: KEYS[0] as Buffer, change: { kind: 'delete' } }));
+  await world.settle(read(first));
+  let leader = '';
+  world.network.onFrame = (from, _, frame) => {
+    if (leader !== '' || !frame.includes('new ') || frame.includes(INTENT_KEY)) return;
+    leader = from;
+    world.network.isolate(from);
+  };
+  const put = {
+    kind: 'put',
+    value: Buffer.from('new '.padEnd(VALUE_BYTES)),
+    expiresAt: 0,
+  } as const;
+  const items = KEYS.map((key, place) => {
+    const change = place === 0 ? ({ kind: 'delete' } as const) : put;
+    return { key, context: contexts[place] ?? [], change };
+  });
+  equal((await world.settle(first.transact({ keyspace, items }, false))).kind, 'indeterminate');
+  await world.runFor(4_000);
+
+  const next = cluster.node(cluster.names.find((name) => name !== leader) as string) as Node;
+  deepEqual(await readTogether(next), ['missing', 'new']);
+  equal(await world.settle(transact(next, 'newer')), 'ok');
+  world.network.rejoin(leader);
+  await world.runFor(5_000);
+  deepEqual(await readTogether(cluster.node(leader) as Node), ['newer', 'newer']);
+  await world.settle(cluster.closeAll());
+});
+
+test('a leader that ends a transaction may be lost as well', async () => {
+  const { cluster, first, readTogether, transact, world } = await opened(DEFAULT_KEYSPACE);
+  const { network } = world;
+  let leader = '';
+  let told: Buffer | undefined;
+  const intentIn = (frame: Buffer) => frame.subarray(frame.indexOf(INTENT_KEY));
+  /** Loses those frames that bring something of the transaction to others. */
+  const lose = (isLost: (frame: Buffer) => boolean) => {
+    network.onFrame = (from, to, frame) => {
+      const isOfIt = frame.includes('new ');
+      if (isOfIt && leader === '') leader = from;
+      if (isOfIt) told ??= intentIn(frame);
+      network.setLink(from, to, isOfIt && isLost(frame) ? { lossChance: 1 } : {});
+    };
+  };
+  lose(() => true);
+  equal(await world.settle(transact(first, 'new')), 'indeterminate');
+  // Nobody else ever hears of the first intent.
+  lose((frame) => !frame.includes(INTENT_KEY) || intentIn(frame).equals(told as Buffer));
+  equal(await world.settle(transact(first, 'newer')), 'not-applied');
+  lose((frame) => frame.includes(KEYS[1] as Buffer));
+  const [keyspace, key] = [DEFAULT_KEYSPACE.number, KEYS[0] as Buffer];
+  await world.settle((cluster.node(leader) as Node).get({ keyspace, key, r: 3 }));
+  await world.runFor(1_000);
+  cluster.crash(leader);
+  lose(() => false);
+  await world.runFor(3_000);
+  const [next] = cluster.running() as [Node];
+  deepEqual(await readTogether(next), ['new', 'new']);
+  await world.settle(cluster.closeAll());
+});
+
+for (const hasBegun of [true, false]) {
+  const what = hasBegun ? 'the rest of a transaction is done' : 'a transaction is not begun';
+  test(`${what} after another write of a key, as its intent says`, async () => {
+    const { cluster, contexts, first, readTogether, world, write } = await opened(DEFAULT_KEYSPACE);
+    const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
+    const items = KEYS.map((key, place) => ({ key, context: contexts[place] ?? [], change }));
+    const value = encodeIntent({
+      time: fromMillis(world.node('n1').quartz.wallMs()),
+      items: hasBegun ? [...items, begunItem(SLOT)] : items,
+    });
+    const intent = { kind: 'put', value, expiresAt: 1 } as const;
+    const keyspace = DEFAULT_KEYSPACE.number;
+    await world.settle(first.write({ keyspace, key: INTENT_KEY, change: intent }));
+    // Whoever writes next must not be the actor that has told of the transaction.
+    for (const name of cluster.names) {
+      cluster.crash(name);
+      await world.settle(cluster.start(name));
+    }
+    await world.runFor(5_000);
+    const [node] = cluster.running() as [Node];
+    await write(node, 0, 'newer');
+    deepEqual(await readTogether(node), ['newer', hasBegun ? 'new' : 'old']);
+    await world.settle(cluster.closeAll());
+  });
+}

@@ -1,0 +1,69 @@
+// Whether a busy node gives slots away when that helps, and only then.
+
+import { deepEqual } from 'node:assert/strict';
+import { test } from 'node:test';
+import { slotOf } from '../../src/ring/slot.ts';
+import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { Meter } from '../world/metered-host.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const AFTER_MS = 10_000;
+/** Processor time of a request on the node that a client asks, which is then busy for 80 %. */
+const REQUEST_MS = 50;
+const PER_SECOND = 16;
+
+interface Course {
+  readonly keys: readonly string[];
+  readonly dataCenters?: readonly string[];
+  /** Whom clients ask for a key, who owns its slot. */
+  readonly asked: (owner: string) => readonly string[];
+}
+
+/** By which share the nodes are relieved after a while. */
+async function reliefsIn({ keys, dataCenters = ['dc1', 'dc1', 'dc1'], asked }: Course) {
+  const world = new SimWorld(1);
+  const meters = new Map<string, Meter>();
+  const cluster = new SimCluster(world, dataCenters.length, {
+    ...{ dataCenters, relieveAfterMs: AFTER_MS },
+    saboteur: (host, name) => {
+      const meter = new Meter(host.clock);
+      meters.set(name, meter);
+      return meter.host(host);
+    },
+  });
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  const ownerOf = (key: Buffer) => {
+    const { members, placement } = cluster.topology;
+    return members[placement.owners[slotOf(key)] as number]?.name ?? '';
+  };
+  for (let turn = 0; turn < (PER_SECOND * 3 * AFTER_MS) / 1_000; turn++) {
+    const key = Buffer.from(keys[turn % keys.length] as string);
+    for (const name of asked(ownerOf(key))) {
+      meters.get(name)?.work(REQUEST_MS, () => {
+        cluster.node(name)?.get({ keyspace: LATEST, key });
+      });
+    }
+    await world.runFor(1_000 / PER_SECOND);
+  }
+  const { members } = cluster.topology;
+  await world.settle(cluster.closeAll());
+  return members.flatMap(({ name, relief }) => (relief?.share ? [name] : []));
+}
+
+const MANY = Array.from({ length: 100 }, (_, at) => `k${at}`);
+
+test('a node with a hot key is relieved', async () => {
+  const owners = new Set<string>();
+  const asked = (owner: string) => [...owners.add(owner)];
+  deepEqual(await reliefsIn({ keys: ['k1'], asked }), [...owners]);
+});
+
+test('a node that all clients ask for all keys has no hot slots', async () => {
+  deepEqual(await reliefsIn({ keys: MANY, asked: () => ['n2'] }), []);
+});
+
+test('a data center with all the clients does not give its slots to another one', async () => {
+  const dataCenters = ['east', 'east', 'west', 'west', 'west'];
+  deepEqual(await reliefsIn({ keys: MANY, dataCenters, asked: () => ['n1', 'n2'] }), []);
+});

@@ -1,0 +1,58 @@
+// The disk of a node takes no end to read, while the rest of the node works. Whoever asks it has an
+// answer within the time limit of a request, also for changes of several keys.
+
+import { deepEqual } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Node } from '../../src/node/node.ts';
+import type { Change } from '../../src/node/store.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+/** So many that the first of them are in no memtable and no cache any more. */
+const KEYS = 400;
+const LIMIT_MS = 2_000;
+const value = Buffer.from('a value that is not large');
+
+const keyOf = (place: number) => Buffer.from(`{slot}${place}`);
+
+async function unansweredOn(name: string, { number: keyspace }: Keyspace): Promise<string[]> {
+  const world = new SimWorld(1);
+  const cluster = new SimCluster(world, 3, { keyspaces: [DEFAULT_KEYSPACE, LINEAR] });
+  await world.settle(Promise.all(cluster.names.map((each) => cluster.start(each))));
+  await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  const node = cluster.node(name) as Node;
+  const write = async (place: number, change: Change) => {
+    return (await node.write({ keyspace, key: keyOf(place), change })).kind;
+  };
+  const put = { kind: 'put', value, expiresAt: 0 } as const;
+  for (let place = 0; place < KEYS; place++) await world.settle(write(place, put), 5_000);
+  world.node(name).directory.setPace({ readMs: 1e9 });
+
+  const items = [4, 5].map((place) => ({ key: keyOf(place), context: [], change: put }));
+  const requests: Record<string, () => Promise<string>> = {
+    get: async () => (await node.get({ keyspace, key: keyOf(6) })).kind,
+    put: () => write(0, put),
+    append: () => write(1, { kind: 'edit', name: 'append', words: [value] }),
+    'put-all': () => write(2, { kind: 'put-all', value, others: [{ key: keyOf(3), value }] }),
+    transaction: async () => (await node.transact({ keyspace, items }, false)).kind,
+    'next transaction': async () => (await node.transact({ keyspace, items }, false)).kind,
+  };
+  const unanswered: string[] = [];
+  for (const [what, request] of Object.entries(requests)) {
+    const late = world.sleep(LIMIT_MS).then(() => 'late');
+    const kind = await world.settle(Promise.race([request(), late]), 2 * LIMIT_MS);
+    if (kind === 'late') unanswered.push(what);
+  }
+  return unanswered;
+}
+
+for (const keyspace of [DEFAULT_KEYSPACE, LINEAR]) {
+  for (const name of ['n1', 'n2', 'n3']) {
+    test(`the disk of ${name} hangs, and the node answers: ${keyspace.name}`, async () => {
+      deepEqual(await unansweredOn(name, keyspace), []);
+    });
+  }
+}

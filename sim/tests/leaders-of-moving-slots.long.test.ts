@@ -1,0 +1,160 @@
+// What leaders write to slots of a linearizable keyspace that move. The next holders get it too: a
+// write that only the old ones have could be missed when these hand the slot over. But they get it
+// last: what only they have could appear after reads that have not shown it.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { slotOf } from '../../src/ring/slot.ts';
+import { FILLING, SWITCHING } from '../../src/topology/topology.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { KEY, put, textOf } from '../cluster/led-slot.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+/** Slots of which the node has asked for the lead just before they begin to move. */
+const SLOTS = 60;
+/** The leader of all slots while there are three nodes, and one whose answers it does not await. */
+const LEADER = 'n2';
+const SLOW = 'n3';
+const NEWCOMER = 'n4';
+
+/** Some nodes, and another one that has joined and is about to get slots. */
+async function growing(size = 3) {
+  const world = new SimWorld(1);
+  const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
+  const cluster = new SimCluster(world, size, { storage: {}, keyspaces });
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  ok(await world.settle(cluster.join(NEWCOMER)));
+  return { world, cluster };
+}
+
+/** Whether the newcomer must get the writes of the key. */
+function isForNewcomer({ topology }: Node, key: string): boolean {
+  const holders = topology.holders(topology.keyspace(LINEAR.number), slotOf(Buffer.from(key)));
+  return holders.some((member) => topology.members[member]?.name === NEWCOMER);
+}
+
+test('who asked for a term before a slot moves brings its writes to the next holders', async () => {
+  const { world, cluster } = await growing();
+  const leader = cluster.node(LEADER) as Node;
+  const send = async (key: string, text: string) => {
+    const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
+    const request = { keyspace: LINEAR.number, key: Buffer.from(key), change };
+    // With the value before it travels alone, and not in a batch.
+    return (await leader.write({ ...request, returnPrevious: true })).kind;
+  };
+  for (const from of cluster.names) {
+    for (const to of cluster.names) {
+      const isSlow = [from, to].includes(SLOW);
+      if (from !== to) world.network.setLink(from, to, { delayMsMin: isSlow ? 90 : 40 });
+    }
+  }
+  const arrived = new Set<string>();
+  world.network.onFrame = (_, to, frame) => {
+    if (to !== NEWCOMER) return;
+    for (const [text] of frame.toString('latin1').matchAll(/text-\d+;/g)) arrived.add(text);
+  };
+
+  await world.runUntil(() => leader.topology.placement.moving !== undefined, 60_000);
+  const tags: string[] = [];
+  const first: Promise<string>[] = [];
+  while (!leader.topology.placement.moving?.stages.includes(FILLING)) {
+    const tag = `{${tags.length}}`;
+    tags.push(tag);
+    first.push(send(`${tag}a`, 'first'));
+    await world.runFor(3);
+  }
+  const moving = tags.slice(-SLOTS).filter((tag) => isForNewcomer(leader, tag));
+  ok(moving.length > 10, `${moving.length} slots move`);
+  const texts = moving.map((_, place) => `text-${place};`);
+  const writes = moving.map((tag, place) => send(`${tag}b`, texts[place] as string));
+  const outcomes = await world.settle(Promise.all(writes), 20_000);
+  deepEqual([...new Set(outcomes)], ['ok']);
+  const unheard = texts.filter((text) => !arrived.has(text));
+  deepEqual(unheard, []);
+  await world.settle(Promise.all(first), 20_000);
+  await world.settle(cluster.closeAll());
+});
+
+test('a write that no read has shown does not come back from a next holder', async () => {
+  const { world, cluster } = await growing();
+  const { network } = world;
+  const leader = cluster.node(LEADER) as Node;
+  const names = Array.from({ length: 60 }, (_, i) => `key-${i}`);
+  const isFilling = (key: string) => {
+    const { topology } = cluster.node(NEWCOMER) as Node;
+    return isForNewcomer(leader, key) && topology.isFilling(slotOf(Buffer.from(key)));
+  };
+  await world.runUntil(() => names.some(isFilling), 60_000);
+  const key = Buffer.from(names.find(isFilling) as string);
+  equal((await world.settle(leader.write(put(key, 'first')))).kind, 'ok');
+
+  // Of the old holders nobody else gets the next one, and the leader loses it with its power.
+  network.onFrame = (from, to, frame) => {
+    const isLost = to !== NEWCOMER && frame.includes('second');
+    network.setLink(from, to, { lossChance: isLost ? 1 : 0 });
+  };
+  world.node(LEADER).directory.failNextSync();
+  Promise.try(async () => leader.write(put(key, 'second'))).catch(() => undefined);
+  await world.runFor(5);
+  cluster.crash(LEADER);
+  network.onFrame = undefined;
+  network.healAll();
+  network.isolate(NEWCOMER);
+  await world.settle(cluster.start(LEADER));
+  const seen = new Set<string>();
+  for (let i = 0; i < 40; i++) {
+    seen.add(await world.settle(textOf(cluster.node(LEADER) as Node, key)));
+    if (seen.has('first')) network.rejoin(NEWCOMER);
+    await world.runFor(200);
+  }
+  seen.delete('no-answer');
+  deepEqual([...seen], ['first']);
+  await world.settle(cluster.closeAll());
+});
+
+test('a write is refused while too few of the next holders seem alive', async () => {
+  const { world, cluster } = await growing(1);
+  const [node] = cluster.running() as [Node];
+  await world.runUntil(() => node.topology.isFilling(slotOf(KEY)), 60_000);
+  equal((await world.settle(node.write(put(KEY, 'first')))).kind, 'ok');
+  cluster.crash(NEWCOMER);
+  await world.runFor(3_000);
+  equal((await world.settle(node.write(put(KEY, 'second')))).kind, 'not-applied');
+  equal(await world.settle(textOf(node)), 'first');
+  await world.settle(cluster.closeAll());
+});
+
+test('reads are answered although one node hears late that a slot has another leader', async () => {
+  const { world, cluster } = await growing(2);
+  const { members, voters } = cluster.topology;
+  // The steward, which takes each topology first.
+  const steward = members[voters[0]?.member as number]?.name as string;
+  for (const late of cluster.names.filter((name) => name !== steward && name !== NEWCOMER)) {
+    world.network.setLink(steward, late, { delayMsMin: 60 });
+  }
+  const isSwitching = () => cluster.topology.placement.moving?.stages.includes(SWITCHING) === true;
+  await world.runUntil(isSwitching, 60_000);
+  const reads: Promise<string>[] = [];
+  const writes: Promise<unknown>[] = [];
+  const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+  for (let i = 0; i < 100; i++) {
+    for (const node of cluster.running()) {
+      const tag = `{${reads.length % 10}}`;
+      const items = ['a', 'b'].map((name) => {
+        return { key: Buffer.from(`${tag}${name}${i}`), context: [], change };
+      });
+      writes.push(node.transact({ keyspace: LINEAR.number, items }, false));
+      reads.push(textOf(node, Buffer.from(tag)));
+    }
+    await world.runFor(7);
+  }
+  await world.settle(Promise.all(writes), 20_000);
+  const seen = await world.settle(Promise.all(reads), 20_000);
+  equal(seen.filter((text) => text === 'no-answer').length, 0);
+  await world.settle(cluster.closeAll());
+});

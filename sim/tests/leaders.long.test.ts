@@ -1,0 +1,483 @@
+// Leaders of slots in a linearizable keyspace, each test with one course of events.
+
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ByteReader } from '../../src/base/bytes.ts';
+import { hasCode } from '../../src/base/errors.ts';
+import type { NodeId } from '../../src/base/ids.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { readHeader, readMessage } from '../../src/protocol/wire.ts';
+import { KEY, put, rolesIn, started, textOf } from '../cluster/led-slot.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { PlainPipeline } from '../workloads/plain-pipeline.ts';
+import { SSD } from '../world/sim-directory.ts';
+
+test('a leader that is overloaded stays the leader', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { leader, next, last } = await rolesIn(setting);
+  for (const from of [next, last]) world.network.setLink(from, leader, { delayMsMin: 300 });
+  const ask = async (name: string, text: string) => {
+    try {
+      return (await node(name).write(put(Buffer.from(`{slot}${text}`), text))).kind;
+    } catch (error) {
+      ok(hasCode(error, 'OVERLOADED'), String(error));
+      return 'refused';
+    }
+  };
+  const begin = (count: number) => {
+    return Array.from({ length: count }, (_, n) => ask(leader, `${world.nowMs} ${n}`));
+  };
+  // It arrives when all places are taken.
+  const other = ask(next, 'other');
+  await world.runFor(100);
+  const first = begin(1_100);
+  await world.runFor(320);
+  const later = begin(100);
+  const outcomes = await world.settle(Promise.all([...first, ...later]));
+  const count = (kind: string) => outcomes.filter((each) => each === kind).length;
+  deepEqual([count('ok'), count('refused')], [1_124, 76]);
+  equal(await world.settle(other), 'refused');
+  await world.settle(cluster.closeAll());
+});
+
+test('a leader that is cut off before it leads the slot writes nothing, and says so', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { leader, next } = await rolesIn(setting);
+  const key = Buffer.from('{another slot}');
+  world.network.isolate(leader);
+  equal((await world.settle(node(leader).write(put(key, 'late')))).kind, 'not-applied');
+  world.network.rejoin(leader);
+  await world.runFor(3_000);
+  equal((await world.settle(node(next).get({ keyspace: LINEAR.number, key }))).kind, 'missing');
+  await world.settle(cluster.closeAll());
+});
+
+test('a leader that finds itself alone writes nothing, and says so', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { leader, next } = await rolesIn(setting);
+  world.network.isolate(leader);
+  await world.runFor(3_000);
+  equal((await world.settle(node(leader).write(put(KEY, 'late')))).kind, 'not-applied');
+  world.network.rejoin(leader);
+  await world.runFor(3_000);
+  equal(await world.settle(textOf(node(next))), 'first');
+  await world.settle(cluster.closeAll());
+});
+
+test('a broken connection does not end the wait for a leader that writes', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { leader, next, last } = await rolesIn(setting);
+  const [keyspace, key] = [LINEAR.number, Buffer.from('{slot}late')];
+  for (const to of [next, last]) world.network.setLink(leader, to, { delayMsMin: 100 });
+  // The write has to wait for a transaction that reads the same key.
+  const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+  const others = ['{slot}1', '{slot}2'].map((each) => {
+    return { key: Buffer.from(each), context: [], change };
+  });
+  const items = [{ key, context: [], change: undefined }, ...others];
+  const transaction = node(leader).transact({ keyspace, items }, false);
+  await world.runFor(1);
+  const write = node(next).write({ ...put(key, 'late'), condition: 'absent' });
+  await world.runFor(1);
+  world.network.reset(next, leader);
+  equal((await world.settle(write)).kind, 'ok');
+  equal((await world.settle(transaction)).kind, 'ok');
+  await world.settle(cluster.closeAll());
+});
+
+test('a write that comes too late is not done, although a clock jumps', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { leader, next, last } = await rolesIn(setting);
+  const [keyspace, key] = [LINEAR.number, Buffer.from('{slot}late')];
+  world.network.setQuality({ isLikeTcp: true });
+  world.network.cut(next, leader);
+  world.node(next).quartz.jump(50_000);
+  equal((await world.settle(node(next).write(put(key, 'late')))).kind, 'indeterminate');
+  world.network.heal(next, leader);
+  for (let i = 0; i < 10; i++) {
+    equal((await world.settle(node(last).get({ keyspace, key }))).kind, 'missing');
+    await world.runFor(300);
+  }
+  await world.settle(cluster.closeAll());
+});
+
+function countConfirmations(frame: Buffer): number {
+  const reader = new ByteReader(frame);
+  readHeader(reader);
+  let count = 0;
+  while (reader.left > 0) {
+    const message = readMessage(reader);
+    if (message.kind === 'reply' && message.reply.kind === 'stored-many') count += 1;
+  }
+  return count;
+}
+
+test('a transaction that has waited too long for the one before is not done', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { network } = world;
+  const { leader, next, last } = await rolesIn(setting);
+  const { number: keyspace } = LINEAR;
+  const transact = (name: string, text: string) => {
+    const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
+    const items = ['1', '2'].map((each) => {
+      return { key: Buffer.from(`{slot}${text}${each}`), context: [], change };
+    });
+    return node(name).transact({ keyspace, items }, false);
+  };
+  network.setLink(next, leader, { delayMsMin: 500 });
+  const late = transact(next, 'late');
+  await world.runFor(499);
+  // The others confirm the keys of the first one late, and all else at once.
+  // Each of them confirms the intent first, and the keys second.
+  const confirmations = new Map<string, number>();
+  network.onFrame = (from, to, frame) => {
+    if (to !== leader) return;
+    const before = confirmations.get(from) ?? 0;
+    const after = before + countConfirmations(frame);
+    confirmations.set(from, after);
+    const isDelayed = before < 2 && after >= 2;
+    network.setLink(from, to, { reorderChance: 1, delayMsMin: isDelayed ? 900 : 0.1 });
+  };
+  const first = transact(leader, 'first');
+  equal((await world.settle(late)).kind, 'indeterminate');
+  const read = () => world.settle(node(last).get({ keyspace, key: Buffer.from('{slot}late1') }));
+  const { kind } = await read();
+  await world.settle(first);
+  await world.runFor(1_000);
+  equal((await read()).kind, kind);
+  await world.settle(cluster.closeAll());
+});
+
+test('what a refused change took for expired stays expired under the next leader', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { leader, next, last } = await rolesIn(setting);
+  const keyspace = LINEAR.number;
+  const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+  world.node(leader).quartz.setSkew(2_500);
+  const expiresAt = world.node(leader).quartz.wallMs() + 50;
+  const lock = { keyspace, key: KEY, change: { ...change, expiresAt } };
+  equal((await world.settle(node(leader).write(lock))).kind, 'ok');
+  const read = await world.settle(node(leader).get({ keyspace, key: KEY }));
+  ok(read.kind === 'found');
+  for (const from of [next, last]) world.network.setLink(from, leader, { delayMsMin: 60 });
+  // It reads the key, which waits meanwhile.
+  const others = ['{slot}1', '{slot}2'].map((key) => {
+    return { key: Buffer.from(key), context: [], change };
+  });
+  const items = [{ key: KEY, context: read.context, change: undefined }, ...others];
+  const transaction = node(leader).transact({ keyspace, items }, false);
+  await world.runFor(1);
+  const refused = node(leader).write({ keyspace, key: KEY, change, condition: 'present' });
+  equal((await world.settle(refused)).kind, 'condition-failed');
+  await world.settle(transaction);
+  cluster.crash(leader);
+  const outcome = await world.settle(node(next).get({ keyspace, key: KEY }));
+  equal(outcome.kind, 'missing');
+  await world.settle(cluster.closeAll());
+});
+
+test('a transaction that no read has shown is not done later', async () => {
+  // Purging would remove the intent.
+  const setting = await started({ purgeRestMs: 60_000 });
+  const { cluster, node, world } = setting;
+  const { network } = world;
+  const { leader: first, next } = await rolesIn(setting);
+  const keyspace = LINEAR.number;
+  const keys = ['{slot}a', '{slot}b'].map((key) => Buffer.from(key));
+  const read = async (name: string) => {
+    const found = await world.settle(
+      Promise.all(keys.map((key) => node(name).get({ keyspace, key }))),
+    );
+    return found.map((each) => {
+      ok(each.kind !== 'no-answer');
+      return each;
+    });
+  };
+  const kinds = async (name: string) => (await read(name)).map(({ kind }) => kind);
+
+  // While the first leader is away, the second one is cut off with an intent.
+  network.isolate(first);
+  await world.runFor(3_000);
+  const before = await read(next);
+  const second = cluster.nameOf(before[0]?.receipt.nodes[0] as NodeId);
+  network.onFrame = (_, __, frame) => {
+    if (frame.includes('intended')) network.isolate(second);
+  };
+  const change = { kind: 'put', value: Buffer.from('intended'), expiresAt: 0 } as const;
+  const items = keys.map((key, place) => {
+    return { key, context: before[place]?.context ?? [], change };
+  });
+  const transaction = node(second).transact({ keyspace, items }, false);
+  equal((await world.settle(transaction)).kind, 'indeterminate');
+
+  // The first one leads again, and hears of the intent afterwards.
+  network.rejoin(first);
+  await world.runFor(8_000);
+  equal((await world.settle(node(first).get({ keyspace, key: KEY }))).kind, 'found');
+  let isHandedOver = false;
+  network.onFrame = (_, to, frame) => {
+    isHandedOver ||= to === first && frame.includes('intended');
+  };
+  network.rejoin(second);
+  await world.runUntil(() => isHandedOver, 10_000);
+  for (let i = 0; i < 10; i++) {
+    await world.runFor(10);
+    const refused = node(first).write({ ...put(KEY, ''), condition: 'absent' });
+    equal((await world.settle(refused)).kind, 'condition-failed');
+  }
+  const seen = await kinds(first);
+  cluster.crash(first);
+  await world.runFor(3_000);
+  deepEqual(await kinds(second), seen);
+  await world.settle(cluster.closeAll());
+});
+
+test('a transaction that nobody has ended is not done in part when it is purged', async () => {
+  const { cluster, node, world } = await started({ purgeRestMs: 1_500 });
+  const { names } = cluster;
+  const keyspace = LINEAR.number;
+  const raised = (name: string) => cluster.node(name)?.metrics().purging.watermarksRaised ?? 0;
+  const read = async (keys: readonly Buffer[]) => {
+    const found = await world.settle(Promise.all(keys.map((key) => textOf(node('n1'), key))));
+    return found.join();
+  };
+  const seen = new Set<string>();
+  // What is left of the last writes of a node that crashes is up to its disk.
+  for (let turn = 0; turn < 6; turn++) {
+    const there = Buffer.from(`{${turn}}there`);
+    const keys = [there, Buffer.from(`{${turn}}absent`)];
+    await world.settle(node('n1').write(put(there, 'old')));
+    const found = await world.settle(node('n1').get({ keyspace, key: there }));
+    ok(found.kind === 'found');
+    const { context, receipt } = found;
+    const leader = cluster.nameOf(receipt.nodes[0] as NodeId);
+    world.network.onFrame = (_, __, frame) => {
+      if (frame.includes('intended')) world.network.isolate(leader);
+    };
+    const change = { kind: 'put', value: Buffer.from('intended'), expiresAt: 0 } as const;
+    const items = keys.map((key) => ({ key, context, change }));
+    const transaction = node(leader).transact({ keyspace, items }, false);
+    equal((await world.settle(transaction)).kind, 'indeterminate');
+    world.network.onFrame = undefined;
+    world.network.rejoin(leader);
+    // All lose power when they have purged the slot, before what they erase is gone from the disks.
+    for (const name of names) world.node(name).directory.setPace({ syncMs: 40 });
+    const before = names.map(raised);
+    await world.runUntil(() => {
+      for (const [place, name] of names.entries()) {
+        if (raised(name) > (before[place] as number)) cluster.crash(name);
+      }
+      return cluster.running().length === 0;
+    }, 30_000);
+    for (const name of names) world.node(name).directory.setPace(SSD);
+    await world.settle(Promise.all(names.map((name) => cluster.start(name))));
+    await world.runUntil(() => cluster.running().every((each) => each.served().writes === 'all'));
+    seen.add(await read(keys));
+  }
+  // The first to purge the slot may lose power before the others have.
+  const whole = new Set(['old,missing', 'intended,intended']);
+  deepEqual([...seen.difference(whole)], []);
+  await world.settle(cluster.closeAll());
+});
+
+test('what a read shows is on most disks', async () => {
+  const setting = await started({ purgeRestMs: 60_000 });
+  const { cluster, node, world } = setting;
+  const { network } = world;
+  const { leader: first, next } = await rolesIn(setting);
+  const keyspace = LINEAR.number;
+  const key = Buffer.from('{slot}late');
+  const read = (name: string, at: Buffer) => world.settle(node(name).get({ keyspace, key: at }));
+
+  // While the first leader is away, the second one is cut off with a value that it alone has.
+  network.isolate(first);
+  await world.runFor(3_000);
+  const found = await read(next, KEY);
+  ok(found.kind === 'found');
+  const second = cluster.nameOf(found.receipt.nodes[0] as NodeId);
+  network.onFrame = (_, __, frame) => {
+    if (frame.includes('shown')) network.isolate(second);
+  };
+  equal((await world.settle(node(second).write(put(key, 'shown')))).kind, 'indeterminate');
+  network.rejoin(first);
+  await world.runFor(8_000);
+  equal((await read(first, KEY)).kind, 'found');
+
+  // The others get it when their disks are slow, and soon have the same copy of the slot.
+  const others = cluster.names.filter((name) => name !== second);
+  for (const name of others) world.node(name).directory.setPace({ syncMs: 20_000 });
+  const reached = new Set<string>();
+  network.onFrame = (_, to, frame) => {
+    if (frame.includes('shown')) reached.add(to);
+  };
+  network.rejoin(second);
+  await world.runUntil(() => others.every((name) => reached.has(name)), 20_000);
+  for (let i = 0; i < 5; i++) {
+    await world.runFor(10);
+    equal((await read(first, KEY)).kind, 'found');
+  }
+  let { kind } = await read(first, key);
+  for (const name of others) world.node(name).directory.setPace(SSD);
+  while (kind === 'no-answer') ({ kind } = await read(first, key));
+  equal(kind, 'found');
+  const isOnDisk = async (name: string) => {
+    const { objects } = await cluster.durableContents(name);
+    return objects.has(`${keyspace}/${key}`);
+  };
+  const are = await world.settle(Promise.all(cluster.names.map(isOnDisk)));
+  ok(are.filter((is) => is).length >= 2, `${are}`);
+  await world.settle(cluster.closeAll());
+});
+
+test('a node with a full disk starts although it cannot read what it has promised', async () => {
+  const { cluster, node, world } = await started({ storage: { memtableBytesMax: 16_384 } });
+  for (let n = 0; n < 30; n++) {
+    await world.settle(node('n1').write(put(Buffer.from(`k${n}`), 'v'.repeat(1_000))));
+  }
+  await world.runFor(5_000);
+  await world.settle(cluster.stop('n2'));
+  const { directory } = world.node('n2');
+  const tables = directory.names().filter((name) => name.endsWith('.kvtable'));
+  ok(tables.length > 0);
+  for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
+  directory.setCapacity(1);
+  await world.settle(cluster.start('n2'));
+  ok(node('n2').metrics().slotsRebuilding > 0);
+  directory.clearFaults();
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  await world.settle(cluster.closeAll());
+});
+
+test('a read is answered although the disk of the leader is full', async () => {
+  const story = await started({
+    antiEntropyMs: 3_600_000,
+    hintLimits: { bytesMax: 0, windowMs: 0 },
+    storage: { reserve: { kind: 'bytes', bytes: 100 } },
+  });
+  const { cluster, node, world } = story;
+  const { leader, last } = await rolesIn(story);
+  // One copy differs, so the next leader writes the key anew before anybody reads it.
+  world.network.isolate(last);
+  equal((await world.settle(node(leader).write(put(KEY, 'second')))).kind, 'ok');
+  cluster.crash(leader);
+  world.network.rejoin(last);
+  await world.settle(cluster.start(leader));
+  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  world.node(leader).directory.setCapacity(1);
+  await world.runUntil(() => node(leader).metrics().engine.state === 'disk-full', 20_000);
+  const read = await world.settle(node(leader).get({ keyspace: LINEAR.number, key: KEY }));
+  equal(read.kind === 'found' && String(read.values[0]?.value), 'second');
+  await world.settle(cluster.closeAll());
+});
+
+test('a leader that comes back takes a new term for keys that it has not read yet', async () => {
+  const story = await started({
+    antiEntropyMs: 3_600_000,
+    purgeRestMs: 60_000,
+    hintLimits: { bytesMax: 0, windowMs: 0 },
+  });
+  const { cluster, node, world } = story;
+  const { leader, next, last } = await rolesIn(story);
+  const other = Buffer.from('{slot}other');
+  const read = async (name: string, key: Buffer) => {
+    const found = await world.settle(node(name).get({ keyspace: LINEAR.number, key }));
+    return found.kind === 'found' ? String(found.values[0]?.value) : found.kind;
+  };
+  // The last node lacks two keys. The leader starts again, and writes only one of them anew.
+  world.network.isolate(last);
+  for (const key of [KEY, other]) await world.settle(node(leader).write(put(key, 'second')));
+  cluster.crash(leader);
+  world.network.rejoin(last);
+  await world.settle(cluster.start(leader));
+  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  equal(await read(leader, KEY), 'second');
+  // While it is away, the others promise a later term.
+  world.network.isolate(leader);
+  await world.runFor(3_000);
+  equal(await read(next, KEY), 'second');
+  world.network.rejoin(leader);
+  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  equal(await read(leader, other), 'second');
+  await world.settle(cluster.closeAll());
+});
+
+test('a node writes nothing to a keyspace that is linearizable on others alone', async () => {
+  const eventual = { ...LINEAR, isLinearizable: false, isSloppy: true };
+  const strayKeyspaces = { n3: [DEFAULT_KEYSPACE, eventual] };
+  const { cluster, node, world } = await started({ strayKeyspaces });
+  const read = async () => {
+    const found = await world.settle(node('n1').get({ keyspace: LINEAR.number, key: KEY }));
+    return found.kind === 'found' && String(found.values[0]?.value);
+  };
+  equal((await world.settle(node('n1').write(put(KEY, 'held')))).kind, 'ok');
+  const why = { code: 'NOT_ENOUGH_REPLICAS', message: /is linearizable on n., n., but not on n3/ };
+  await rejects(async () => node('n3').write(put(KEY, 'stolen')), why);
+  await rejects(async () => node('n3').get({ keyspace: LINEAR.number, key: KEY }), why);
+  ok(!new PlainPipeline(node('n3')).put(LINEAR.number, 'k', 'v'));
+  equal(await read(), 'held');
+  // When it has just started, it has not heard of the others, but they refuse what it writes.
+  cluster.crash('n3');
+  await world.settle(cluster.start('n3'));
+  const outcomes = new Set<string>();
+  for (let i = 0; i < 50 && !outcomes.has('refused'); i++) {
+    const writing = Promise.try(async () => node('n3').write(put(Buffer.from(`k${i}`), 'stolen')));
+    outcomes.add(await world.settle(writing.then(({ kind }) => kind).catch(() => 'refused')));
+    await world.runFor(10);
+  }
+  ok(outcomes.has('refused') && !outcomes.has('ok'), [...outcomes].join());
+  equal(await read(), 'held');
+  await world.settle(cluster.closeAll());
+});
+
+/**
+ * A leader is cut off, and those who have promised it the slot lose power: `areLost` says whether
+ * with what they promised. Others write meanwhile, and the leader must not answer as before.
+ */
+async function forsaken(areLost: boolean): Promise<void> {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { network } = world;
+  const { leader, next, last } = await rolesIn(setting);
+  const others = [next, last];
+  const read = async () => {
+    const found = await world.settle(node(leader).get({ keyspace: LINEAR.number, key: KEY }));
+    return found.kind === 'found' ? `${found.values[0]?.value}` : found.kind;
+  };
+  // Its next term is much later than those that the others begin with the clock.
+  cluster.crash(leader);
+  world.node(leader).quartz.setSkew(100_000);
+  await world.settle(cluster.start(leader));
+  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  if (areLost) for (const name of others) world.node(name).directory.failNextSync();
+  equal(await read(), areLost ? 'no-answer' : 'first');
+  network.isolate(leader);
+  for (const name of others) cluster.crash(name);
+  for (const name of others) await world.settle(cluster.start(name));
+  await world.runFor(5_000);
+  equal((await world.settle(node(next).write(put(KEY, 'second')))).kind, 'ok');
+  network.onFrame = (from, to, frame) => {
+    const isLost = to === leader && frame.includes('second');
+    network.setLink(from, to, isLost ? { lossChance: 1 } : {});
+  };
+  network.rejoin(leader);
+  for (let i = 0; i < 5; i++) {
+    await world.runFor(500);
+    equal(await read(), 'no-answer');
+  }
+  network.onFrame = undefined;
+  for (const name of others) network.setLink(name, leader, {});
+  await world.runFor(1_000);
+  equal(await read(), 'second');
+  await world.settle(cluster.closeAll());
+}
+
+test('a leader relies on no promise that a power cut may take back', () => forsaken(true));
+
+test('who has promised a term knows that after a restart', () => forsaken(false));

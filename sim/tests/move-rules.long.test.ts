@@ -1,0 +1,205 @@
+// Rules of slots that move, each with the situation that shows why it is there. Random runs seldom
+// meet these: without the rule, a seed would need one more fault at the right moment.
+
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Address, NodeId } from '../../src/base/ids.ts';
+import type { Node } from '../../src/node/node.ts';
+import type { WriteOutcome } from '../../src/node/store.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { HandOver } from '../../src/replication/repair/hand-over.ts';
+import { FILLING } from '../../src/topology/topology.ts';
+import { type ClusterOptions, LATEST, type Saboteur, SimCluster } from '../cluster/cluster.ts';
+import { knows } from '../cluster/disk-image.ts';
+import { ArrivalWatch } from '../oracles/arrival-watch.ts';
+import { feigningTopologies } from '../oracles/canaries.ts';
+import { DiskInspector } from '../oracles/disk-inspector.ts';
+import { History } from '../oracles/history.ts';
+import { writersIn } from '../oracles/topology-history.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const MOVED_MS = 120_000;
+const KEYS = Array.from({ length: 40 }, (_, i) => `k${i}`);
+
+class Story {
+  readonly world = new SimWorld(1);
+  readonly cluster: SimCluster;
+
+  constructor(size: number, keyspaces = [DEFAULT_KEYSPACE], options: ClusterOptions = {}) {
+    this.cluster = new SimCluster(this.world, size, { keyspaces, ...options });
+  }
+
+  async begin(): Promise<this> {
+    const { cluster, world } = this;
+    await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+    await world.runFor(1_000);
+    await world.runUntil(() => cluster.isRebuilt(), 60_000);
+    return this;
+  }
+
+  node(name: string): Node {
+    return this.cluster.node(name) as Node;
+  }
+
+  write(name: string, key: string, kind: 'put' | 'delete'): Promise<WriteOutcome> {
+    const put = { kind: 'put', value: Buffer.from(key), expiresAt: 0 } as const;
+    const change = kind === 'put' ? put : ({ kind } as const);
+    const request = { keyspace: LATEST, key: Buffer.from(key), change };
+    return this.world.settle(Promise.resolve(this.node(name).write(request)), 10_000);
+  }
+
+  async moved(): Promise<void> {
+    const isMoved = (node: Node) => isAtRest(node) && node.topology.slotCounts.every((n) => n > 0);
+    await this.world.runUntil(() => this.cluster.running().every(isMoved), MOVED_MS);
+  }
+}
+
+function isAtRest({ topology }: Node): boolean {
+  return topology.placement.moving === undefined;
+}
+
+test('what is known of purged keys moves with their slots', async () => {
+  const story = await new Story(3).begin();
+  const { cluster, world } = story;
+  const dots = new Map<string, Extract<WriteOutcome, { kind: 'ok' }>['dot']>();
+  for (const key of KEYS) {
+    const put = await story.write('n1', key, 'put');
+    ok(put.kind === 'ok');
+    dots.set(key, put.dot);
+    equal((await story.write('n1', key, 'delete')).kind, 'ok');
+  }
+  const isPurged = async () => (await cluster.durableContents('n1')).objects.size === 0;
+  for (let tries = 0; !(await world.settle(isPurged())); tries++) {
+    ok(tries < 60);
+    await world.runFor(1_000);
+  }
+  ok(await world.settle(cluster.join('n4')));
+  await story.moved();
+  const image = await world.settle(cluster.durableContents('n4'));
+  const held = KEYS.filter((key) => cluster.holders(`${LATEST}/${key}`).includes('n4'));
+  ok(held.length > 0);
+  for (const key of held) {
+    const dot = dots.get(key);
+    ok(dot !== undefined && knows(image, `${LATEST}/${key}`, dot), key);
+  }
+  await world.runFor(10_000);
+  for (const name of cluster.names) {
+    const own = await world.settle(cluster.durableContents(name));
+    for (const [key, dot] of dots) {
+      const isHeld = cluster.holders(`${LATEST}/${key}`).includes(name);
+      equal(knows(own, `${LATEST}/${key}`, dot), isHeld, `${name} of ${key}`);
+    }
+  }
+});
+
+test('while a slot moves, a write needs a quorum of its next primaries too', async () => {
+  const story = await new Story(3, [{ ...DEFAULT_KEYSPACE, isSloppy: false }]).begin();
+  const { cluster, world } = story;
+  for (const name of ['n4', 'n5']) ok(await world.settle(cluster.join(name)));
+  const needsBoth = () => {
+    return KEYS.find((key) => {
+      const { topology } = story.node('n1');
+      const [, next = []] = writersIn(topology, `${LATEST}/${key}`);
+      return next.includes('n4') && next.includes('n5');
+    });
+  };
+  await world.runUntil(() => needsBoth() !== undefined, MOVED_MS);
+  ok(cluster.topology.placement.moving?.stages.includes(FILLING));
+  const key = needsBoth() as string;
+  for (const name of ['n4', 'n5']) cluster.crash(name);
+  ok((await story.write('n1', key, 'put')).kind !== 'ok');
+  for (const name of ['n4', 'n5']) ok(await world.settle(cluster.start(name)));
+  await story.moved();
+  equal((await story.write('n1', key, 'put')).kind, 'ok');
+});
+
+test('nobody listens to a member that was declared lost and lives on', async () => {
+  const story = await new Story(4).begin();
+  const { cluster, world } = story;
+  world.node('n4').pause();
+  await world.runFor(10_000);
+  const lost = story.node('n1').members.leave('n4', { isLost: true });
+  equal((await world.settle(lost, 60_000)).kind, 'decided');
+  world.node('n4').resume();
+  await world.runFor(5_000);
+  for (const name of ['n1', 'n2', 'n3']) ok(!cluster.wouldAsk(name, 'n4'), name);
+  for (const key of KEYS) ok((await story.write('n4', key, 'put')).kind !== 'ok', key);
+});
+
+test('who replaces a member that others hear declares it not lost', async () => {
+  const story = await new Story(4).begin();
+  const { cluster, world } = story;
+  world.network.partition(['n1'], ['n4']);
+  await world.runUntil(() => !cluster.wouldAsk('n1', 'n4'), 60_000);
+  const { copies, members } = story.node('n1').topology;
+  const n4 = members.find(({ name }) => name === 'n4') as (typeof members)[number];
+  const newcomer = { ...n4, ...{ id: 'e'.repeat(40) as NodeId, name: 'n5', host: 'n5' } };
+  const peerAddress = 'n5:9000' as Address;
+  const joining = { ...newcomer, peerAddress, keyspaces: copies, replace: 'n4' };
+  equal((await world.settle(story.node('n1').members.join(joining), 60_000)).kind, 'decided');
+  const replaced = cluster.topology.members.find(({ name }) => name === 'n4');
+  equal(replaced?.membership, 'leaving');
+  const lost = world.settle(story.node('n1').members.leave('n4', { isLost: true }), 60_000);
+  await rejects(lost, /n4 is alive/);
+  await rejects(world.settle(story.node('n1').members.recover(['n4']), 60_000), /n4 is alive/);
+});
+
+test('all flushes cover the same of a lost member, whatever the clocks say', async () => {
+  const story = await new Story(4).begin();
+  const { cluster, world } = story;
+  cluster.crash('n4');
+  cluster.dismiss('n4');
+  await world.runFor(10_000);
+  const lost = story.node('n1').members.leave('n4', { isLost: true });
+  equal((await world.settle(lost, 60_000)).kind, 'decided');
+  await world.runUntil(() => cluster.running().every(isAtRest), MOVED_MS);
+  const covered = async (flusher: string) => {
+    ok(await world.settle(story.node(flusher).flush(LATEST), 20_000));
+    const { absent } = await world.settle(cluster.durableContents('n3'));
+    return absent(`${LATEST}/k0`).context.filter((dot) => cluster.writerOf(dot) === 'n4');
+  };
+  const first = await covered('n1');
+  equal(first.length, 1);
+  for (const name of cluster.names) world.node(name).quartz.jump(60_000);
+  await world.runFor(5_000);
+  deepEqual(await covered('n2'), first);
+});
+
+test('a slot is not read from its next primaries before they have what it had', async (t) => {
+  const story = await new Story(3).begin();
+  const { cluster, world } = story;
+  for (const key of KEYS) equal((await story.write('n1', key, 'put')).kind, 'ok');
+  // Comparisons go on, but none finds a node level with an old primary.
+  const never = t.mock.method(HandOver.prototype, 'begin', async () => undefined);
+  ok(await world.settle(cluster.join('n4')));
+  const stages = () => [...new Set(cluster.topology.placement.moving?.stages)];
+  await world.runUntil(() => stages().includes(FILLING), MOVED_MS);
+  await world.runFor(15_000);
+  deepEqual(stages(), [FILLING]);
+  never.mock.restore();
+  await story.moved();
+  for (const key of KEYS) {
+    const read = story.node('n4').get({ keyspace: LATEST, key: Buffer.from(key) });
+    equal((await world.settle(Promise.resolve(read))).kind, 'found');
+  }
+});
+
+test('canary: a node that takes no topology, and says that it has', async () => {
+  const findingsWith = async (saboteur: Saboteur) => {
+    const { cluster, world } = await new Story(7, [DEFAULT_KEYSPACE], { saboteur }).begin();
+    const history = new History();
+    const begun = { keyspace: LATEST, value: undefined, seen: undefined, startMs: 0 };
+    for (const key of KEYS) history.begin({ ...begun, key });
+    const inspector = new DiskInspector(cluster, history);
+    const watch = new ArrivalWatch({ cluster, history, inspector, areDisksIntact: () => true });
+    ok(await world.settle(cluster.join('n8')));
+    for (let ms = 0; ms < 20_000; ms += 50) {
+      await world.runFor(50);
+      watch.look();
+    }
+    return history.violations.join();
+  };
+  const feigning: Saboteur = (host, name) => (name === 'n7' ? feigningTopologies(host) : host);
+  match(await findingsWith(feigning), /^two steps apart:/);
+  equal(await findingsWith((host) => host), '');
+});

@@ -1,0 +1,93 @@
+// If a write begins after another write of the same key was acknowledged, its value wins, whatever
+// the clocks of the coordinators say, and even if its coordinator does not know the first write.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { isThorough } from '../../src/base/test-repeats.ts';
+import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { LATEST, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const PAIRS = 20;
+const NEVER = 0;
+
+type Step = 'put' | 'delete' | 'expire' | 'count';
+
+interface Case {
+  readonly aheadMs: number;
+  /** Minimum delay of the link from the first coordinator to the second. */
+  readonly delayMs: number;
+  readonly steps: readonly [first: Step, second: Step];
+  readonly keyspaces?: readonly Keyspace[];
+  readonly number?: typeof LATEST | typeof SIBLINGS;
+}
+
+const SKEWS = isThorough ? [-60_000, 0, 50, 5_000, 59_000, 3_600_000] : [-60_000, 50, 59_000];
+const DELAYS = isThorough ? [1, 20, 400] : [1, 400];
+
+/** R = 1: a delete must read from more replicas than an ordinary read. */
+const READS_ONE = [{ ...DEFAULT_KEYSPACE, r: 1 }, SIBLINGS_KEYSPACE];
+
+const CASES: readonly Case[] = [
+  ...SKEWS.flatMap((aheadMs) => {
+    return DELAYS.map((delayMs): Case => ({ aheadMs, delayMs, steps: ['put', 'put'] }));
+  }),
+  { aheadMs: 50, delayMs: 20, steps: ['put', 'put'], number: SIBLINGS },
+  { aheadMs: 50, delayMs: 20, steps: ['put', 'delete'] },
+  { aheadMs: 50, delayMs: 20, steps: ['put', 'delete'], keyspaces: READS_ONE },
+  { aheadMs: 50, delayMs: 20, steps: ['delete', 'put'] },
+  { aheadMs: 50, delayMs: 20, steps: ['put', 'expire'], keyspaces: READS_ONE },
+  { aheadMs: 50, delayMs: 20, steps: ['expire', 'put'] },
+  { aheadMs: -50, delayMs: 20, steps: ['count', 'put'] },
+  { aheadMs: 50, delayMs: 20, steps: ['count', 'put'] },
+];
+
+for (const each of CASES) {
+  const { aheadMs, delayMs, steps, keyspaces, number = LATEST } = each;
+  const where = number === SIBLINGS ? ' in siblings' : keyspaces ? ' with R = 1' : '';
+  const name = `${steps.join(', then ')}${where}`;
+  test(`${name}: a clock ${aheadMs} ms ahead, a link of ${delayMs} ms`, async () => {
+    assert.deepEqual(await wrongPairs(each), []);
+  });
+}
+
+/** Answers other than the value of the second write. */
+async function wrongPairs({ aheadMs, delayMs, steps, keyspaces, number = LATEST }: Case) {
+  const world = new SimWorld(1);
+  const cluster = new SimCluster(world, 3, { keyspaces });
+  world.node('n1').quartz.setSkew(aheadMs);
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  const nodes = cluster.running();
+  await world.runUntil(() => nodes.every((node) => node.served().writes === 'all'));
+  await world.runUntil(() => cluster.names.every((name) => !cluster.slotsRebuilding(name)));
+  world.network.setLink('n1', 'n2', { delayMsMin: delayMs });
+  const write = async (name: string, key: Buffer, value: string, step: Step) => {
+    const change =
+      step === 'put'
+        ? ({ kind: 'put', value: Buffer.from(value), expiresAt: NEVER } as const)
+        : step === 'delete'
+          ? ({ kind: 'delete' } as const)
+          : step === 'count'
+            ? ({ kind: 'edit', name: 'add', words: [Buffer.from('7')] } as const)
+            : ({ kind: 'expire', expiresAt: NEVER } as const);
+    const outcome = await world.settle(
+      cluster.node(name)!.write({ keyspace: number, key, change }),
+    );
+    assert.equal(outcome.kind, 'ok');
+  };
+  const wrong: string[] = [];
+  for (let pair = 0; pair < PAIRS; pair++) {
+    const key = Buffer.from(`k${pair}`);
+    const before = steps[0] === 'count' ? '1' : 'before';
+    if (steps[0] !== 'put') await write('n3', key, before, 'put');
+    await write('n1', key, 'first', steps[0]);
+    await write('n2', key, '100', steps[1]);
+    const got = await world.settle(cluster.node('n3')!.get({ keyspace: number, key }));
+    const values = got.kind === 'found' ? got.values.map(({ value }) => String(value)) : [];
+    const right = { put: '100', delete: '', expire: 'first', count: '' }[steps[1]];
+    if (values.join() !== right) wrong.push(`${key}: ${got.kind} ${values}`);
+  }
+  await world.settle(cluster.closeAll());
+  return wrong;
+}

@@ -1,0 +1,78 @@
+// Pipelines only, in thousands, on clusters whose clocks jump and whose links are slow or cut, and
+// whose nodes crash. They reach the rare cases of batches much sooner than the mixed load of
+// scenario.ts.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimCluster } from '../cluster/cluster.ts';
+import { DiskInspector } from '../oracles/disk-inspector.ts';
+import { History } from '../oracles/history.ts';
+import { ReadWitness } from '../oracles/read-witness.ts';
+import { PipelineClient } from '../workloads/pipeline-client.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const CLIENTS = 6;
+const PIPELINES = 200;
+
+/** Sets a clock, slows down a link, and now and then crashes a node or cuts a link for a while. */
+function disturb(world: SimWorld, cluster: SimCluster): () => void {
+  const random = world.random.fork('faults');
+  let isOver = false;
+  const strike = () => {
+    if (isOver) return;
+    const [one, other] = random.shuffle(cluster.names) as [string, string];
+    world.node(one).quartz.setSkew(random.between(-3_000, 3_000));
+    world.network.setLink(one, other, { delayMsMin: random.pick([0, 0, 5, 20, 40]) });
+    const isWhole = cluster.running().length === cluster.names.length;
+    if (isWhole && random.chance(0.15)) {
+      cluster.crash(one);
+      world.after(random.between(50, 1_500), 'restart', () => void cluster.start(one));
+    }
+    if (random.chance(0.15)) {
+      world.network.cut(one, other);
+      world.after(random.between(50, 1_500), 'heal', () => world.network.healAll());
+    }
+    world.after(random.between(20, 300), 'next fault', strike);
+  };
+  strike();
+  return () => {
+    isOver = true;
+  };
+}
+
+/** With six nodes half of the requests are forwarded, and fallbacks replace crashed nodes. */
+const RUNS = [
+  { seed: 1, nodes: 3 },
+  { seed: 2, nodes: 3 },
+  { seed: 3, nodes: 6 },
+];
+
+for (const { seed, nodes } of RUNS) {
+  test(`pipelines read what they wrote, and nothing that was replaced: seed ${seed}`, async () => {
+    const world = new SimWorld(seed);
+    const cluster = new SimCluster(world, nodes, { storage: {} });
+    await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+    await world.runUntil(() => cluster.isRebuilt());
+    const history = new History();
+    const inspector = new DiskInspector(cluster, history);
+    const random = world.random.fork('witness');
+    const parts = { cluster, history, inspector, random, areClocksRight: false };
+    const readWitness = new ReadWitness(parts);
+    const calm = disturb(world, cluster);
+    const clients = Array.from({ length: CLIENTS }, (_, n) => {
+      const work = { name: `${n}`, operations: PIPELINES, thinkMsMean: 10, readWitness };
+      return new PipelineClient(world, cluster, history, work);
+    });
+    await world.settle(Promise.all(clients.map((client) => client.run())));
+    calm();
+    await world.settle(readWitness.finish());
+    assert.deepEqual(history.violations, []);
+    const { getsConfirmed, getsRepeated, putsConfirmed, putsResumed } = history.plainAnswers;
+    if (nodes > 3) {
+      const counts = cluster.running().map((node) => node.plain.counters.batched.forwarded);
+      assert.ok(counts.reduce((sum, count) => sum + count) > 200, `${counts} were forwarded`);
+    }
+    assert.ok(getsConfirmed > 500 && getsRepeated > 100, `${getsConfirmed}, ${getsRepeated} gets`);
+    assert.ok(putsConfirmed > 500 && putsResumed > 50, `${putsConfirmed}, ${putsResumed} puts`);
+  });
+}

@@ -1,0 +1,144 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { longTest } from '../../src/base/test-repeats.ts';
+import { cutOf } from '../../src/causality/version-vector.ts';
+import type { Node } from '../../src/node/node.ts';
+import { type Saboteur, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
+import { hidingContexts } from '../oracles/canaries.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const key = Buffer.from('k');
+
+async function startedCluster(saboteur?: Saboteur, seed = 1): Promise<[SimWorld, SimCluster]> {
+  const world = new SimWorld(seed);
+  // No other node shows a node what it has forgotten before it writes again.
+  const options = { antiEntropyMs: 1e9 };
+  const cluster = new SimCluster(
+    world,
+    3,
+    saboteur === undefined ? options : { ...options, saboteur },
+  );
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await allTogether(world, cluster);
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  return [world, cluster];
+}
+
+async function allTogether(world: SimWorld, cluster: SimCluster): Promise<void> {
+  const { length } = cluster.running();
+  await world.runUntil(() =>
+    cluster.running().every((node) => node.metrics().membersAlive === length),
+  );
+}
+
+async function crashAndRestart(world: SimWorld, cluster: SimCluster, name: string): Promise<void> {
+  cluster.crash(name);
+  await world.settle(cluster.start(name));
+  await world.runFor(3_000);
+  await allTogether(world, cluster);
+}
+
+/** The value of the key, and the number of actors in its context. */
+async function written(world: SimWorld, node: Node, value: string, w?: number): Promise<number> {
+  const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
+  const outcome = await world.settle(node.write({ keyspace: SIBLINGS, key, change, w }), 5_000);
+  assert.equal(outcome.kind, 'ok');
+  await world.runFor(100);
+  return outcome.kind === 'ok' ? outcome.context.length : 0;
+}
+
+async function valuesOn(world: SimWorld, cluster: SimCluster) {
+  const found: [values: string[], actors: number][] = [];
+  await world.settle(cluster.closeAll());
+  for (const name of cluster.names) {
+    const { objects } = await world.settle(cluster.contents(name));
+    const object = objects.get(`${SIBLINGS}/k`);
+    const values = object?.siblings.map(({ value }) => `${value}`) ?? [];
+    found.push([values, object?.context.length ?? 0]);
+  }
+  return found;
+}
+
+test('a key that outlives many crashes of its coordinators keeps a short context', async () => {
+  const [world, cluster] = await startedCluster();
+  let longest = 0;
+  for (let i = 0; i < 24; i++) {
+    const name = cluster.names[i % 3] as string;
+    await crashAndRestart(world, cluster, name);
+    longest = Math.max(longest, await written(world, cluster.node(name) as Node, `v${i}`));
+  }
+  assert.ok(longest <= 4, `up to ${longest} actors`);
+  const stored = await valuesOn(world, cluster);
+  assert.deepEqual(
+    stored.map(([values]) => values),
+    Array(3).fill(['v23']),
+  );
+});
+
+test('while a primary is away a context grows; the first write after closes it', async () => {
+  const [world, cluster] = await startedCluster();
+  await written(world, cluster.node('n3') as Node, 'before');
+  cluster.crash('n3');
+  await world.runFor(5_000);
+  for (let i = 0; i < 6; i++) {
+    const name = cluster.names[i % 2] as string;
+    await crashAndRestart(world, cluster, name);
+    await written(world, cluster.node(name) as Node, `v${i}`);
+  }
+  const node = cluster.node('n1') as Node;
+  assert.ok((await written(world, node, 'longer')) >= 7);
+  await world.settle(cluster.start('n3'));
+  await world.runFor(3_000);
+  await allTogether(world, cluster);
+  await written(world, node, 'together');
+  assert.equal(node.metrics().objects.contextsClosed, 1);
+  assert.ok((await written(world, node, 'after')) <= 3);
+  assert.deepEqual(await valuesOn(world, cluster), Array(3).fill([['after'], 3]));
+});
+
+/** The final value, if n3 has lost in a crash what the others had acknowledged for it. */
+async function valuesAfterForgetting(saboteur?: Saboteur): Promise<string[]> {
+  // With this seed n3 loses in the crash what it had not synced.
+  const [world, cluster] = await startedCluster(saboteur, 2);
+  await written(world, cluster.node('n3') as Node, 'first');
+  world.node('n3').directory.setPace({ syncMs: 1e9 });
+  await written(world, cluster.node('n3') as Node, 'forgotten');
+  world.node('n3').directory.setPace({ syncMs: 1 });
+  await crashAndRestart(world, cluster, 'n3');
+  // Writes with the context of one copy. With that of a read quorum, the write would replace the
+  // value that n3 has forgotten.
+  await written(world, cluster.node('n3') as Node, 'second life', 1);
+  const node = cluster.node('n1') as Node;
+  const read = await world.settle(node.get({ keyspace: SIBLINGS, key, r: 3 }), 5_000);
+  return read.kind === 'found' ? read.values.map(({ value }) => `${value}`).sort() : [];
+}
+
+test('no incarnation is closed while only other primaries know a write of it', async () => {
+  assert.deepEqual(await valuesAfterForgetting(), ['forgotten', 'second life']);
+  // The canary: without the comparison of contexts an acknowledged write is lost.
+  assert.deepEqual(await valuesAfterForgetting(hidingContexts), ['second life']);
+});
+
+longTest('a context that must be shortened says so, and loses nothing', async () => {
+  const [world, cluster] = await startedCluster();
+  await written(world, cluster.node('n3') as Node, 'before');
+  cluster.crash('n3');
+  await world.runFor(5_000);
+  let actors = 0;
+  for (let i = 0; i < 110; i++) {
+    const name = cluster.names[i % 2] as string;
+    await crashAndRestart(world, cluster, name);
+    actors = await written(world, cluster.node(name) as Node, `v${i}`);
+  }
+  assert.equal(actors, 101);
+  const node = cluster.node('n1') as Node;
+  assert.ok(node.metrics().objects.contextsCut > 0);
+  await world.settle(cluster.start('n3'));
+  await world.runFor(3_000);
+  await allTogether(world, cluster);
+  const read = await world.settle(node.get({ keyspace: SIBLINGS, key, r: 3 }), 5_000);
+  assert.equal(read.kind, 'found');
+  if (read.kind !== 'found') return;
+  assert.ok(read.values.some(({ value }) => `${value}` === 'v109'));
+  assert.ok(cutOf(read.context) > 0);
+});

@@ -1,0 +1,182 @@
+// A node loses its disk after its slots have moved. It starts again by the configured members, as
+// if nothing had ever moved, and hears only then where the slots are. Until it has all that the
+// present holders have, it votes in no read.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Host } from '../../src/host/host.ts';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { knows } from '../cluster/disk-image.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { PlainPipeline } from '../workloads/plain-pipeline.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const STRICT = { ...DEFAULT_KEYSPACE, isSloppy: false };
+const FIRST = ['n1', 'n2', 'n3'];
+const JOINING = ['n4', 'n5', 'n6'];
+/** In every frame with a topology that has this member, and in no other. */
+const IN_TOPOLOGIES = 'n6:9000';
+
+/** Six nodes, and a key that only the first of its primaries had before the last three joined. */
+async function moved({ number }: Keyspace) {
+  const world = new SimWorld(1);
+  const told = { isUntold: false };
+  const saboteur = (host: Host): Host => {
+    const open: Host['network']['open'] = async (...where) => {
+      const endpoint = await host.network.open(...where);
+      return {
+        address: endpoint.address,
+        send: (to, frame, lane) => {
+          if (told.isUntold && Buffer.from(frame).includes(IN_TOPOLOGIES)) return;
+          endpoint.send(to, frame, lane);
+        },
+        reconnect: (...which) => endpoint.reconnect(...which),
+        close: () => endpoint.close(),
+      };
+    };
+    return { ...host, network: { open } };
+  };
+  const keyspaces = [STRICT, LINEAR];
+  const cluster = new SimCluster(world, FIRST.length, { keyspaces, storage: {}, saboteur });
+  await world.settle(Promise.all(FIRST.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.running().every((node) => node.served().hasQuorum));
+  await world.runUntil(() => cluster.isRebuilt());
+  await world.settle(cluster.stop('n1'));
+  const oldDisk = world.node('n1').directory.backup();
+  ok(await world.settle(cluster.start('n1')));
+  await world.runFor(2_000);
+  for (const name of JOINING) ok(await world.settle(cluster.join(name)));
+  const isMoved = ({ topology }: Node) => {
+    return topology.placement.moving === undefined && topology.slotCounts.every((n) => n > 0);
+  };
+  await world.runUntil(() => cluster.running().every(isMoved), 120_000);
+  await world.runFor(2_000);
+
+  const holdersOf = (key: string) => cluster.holders(`${number}/${key}`);
+  const isFirst = (name: string) => FIRST.includes(name);
+  const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
+  const key = keys.find((each) => holdersOf(each).findLastIndex(isFirst) === 0) as string;
+  const [lost, other, late] = holdersOf(key) as [string, string, string];
+  const at = { keyspace: number, key: Buffer.from(key) };
+  const read = async (name: string) => {
+    return (await world.settle(Promise.resolve((cluster.node(name) as Node).get(at)), 5_000)).kind;
+  };
+
+  const write = async () => {
+    const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+    const writing = Promise.resolve((cluster.node(lost) as Node).write({ ...at, change }));
+    equal((await world.settle(writing, 5_000)).kind, 'ok');
+  };
+  return { cluster, keys, late, lost, oldDisk, other, read, told, world, write };
+}
+
+interface Course {
+  readonly keyspace: Keyspace;
+  /** For so long after its start nobody can tell the node where the slots are. */
+  readonly isUntoldMs?: number;
+}
+
+/**
+ * A write is acknowledged by two of three primaries. One of them loses its disk, and the other one
+ * is down. Returns what the two that are left say of it, and then what all three say.
+ */
+async function afterLoss({ keyspace, isUntoldMs = 0 }: Course): Promise<string[][]> {
+  const { cluster, late, lost, other, read, told, world, write } = await moved(keyspace);
+  world.network.isolate(late);
+  await world.runFor(3_000);
+  await write();
+  for (const name of [lost, other]) cluster.crash(name);
+  world.node(lost).wipeDisk();
+  world.network.rejoin(late);
+  await world.runFor(3_000);
+
+  told.isUntold = true;
+  ok(await world.settle(cluster.start(lost)));
+  await world.runFor(isUntoldMs);
+  told.isUntold = false;
+  await world.runFor(5_000);
+  const alone = [await read(lost), await read(late)];
+  ok(await world.settle(cluster.start(other)));
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  const all = [await read(lost), await read(late), await read(other)];
+  await world.settle(cluster.closeAll());
+  return [alone, all];
+}
+
+const EXPECTED = [
+  ['no-answer', 'no-answer'],
+  ['found', 'found', 'found'],
+];
+
+for (const keyspace of [STRICT, LINEAR]) {
+  test(`no quorum forgets what a lost disk had: ${keyspace.name}`, async () => {
+    deepEqual(await afterLoss({ keyspace }), EXPECTED);
+  });
+}
+
+test('the same if the node hears late where the slots are', async () => {
+  deepEqual(await afterLoss({ keyspace: STRICT, isUntoldMs: 8_000 }), EXPECTED);
+});
+
+test('whoever asks through the node meanwhile finds what the others have', async () => {
+  const { cluster, lost, read, world, write } = await moved(STRICT);
+  await write();
+  await world.runFor(1_000);
+  cluster.crash(lost);
+  world.node(lost).wipeDisk();
+  await world.runFor(1_000);
+  const starting = cluster.start(lost);
+  const found = new Set<string>();
+  const endMs = world.nowMs + 1_000;
+  while (world.nowMs < endMs) {
+    for (const name of cluster.names) if (name !== lost) found.add(await read(name));
+    await world.runFor(1);
+  }
+  ok(await world.settle(starting));
+  deepEqual([...found], ['found']);
+  await world.settle(cluster.closeAll());
+});
+
+/** n1 runs on its disk from before the moves, and knows none of the nodes that hold the key. */
+async function behind() {
+  const { cluster, keys, oldDisk, told, world } = await moved(STRICT);
+  const { number: keyspace } = STRICT;
+  const areJoining = (names: string[]) => names.every((name) => JOINING.includes(name));
+  const key = keys.find((each) => areJoining(cluster.holders(`${keyspace}/${each}`))) as string;
+  const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+  const request = { keyspace, key: Buffer.from(key), change };
+  const written = await world.settle(Promise.resolve(cluster.node('n4')?.write(request)));
+  ok(written?.kind === 'ok');
+  await world.settle(cluster.stop('n1'));
+  world.node('n1').directory.restore(oldDisk);
+  told.isUntold = true;
+  ok(await world.settle(cluster.start('n1')));
+  return { cluster, dot: written.dot, key, keyspace, world };
+}
+
+test('a node on an old disk does not miss keys whose slots have moved since', async () => {
+  const { cluster, key, keyspace, world } = await behind();
+  const pipeline = new PlainPipeline(cluster.node('n1') as Node);
+  await world.runUntil(() => pipeline.get(keyspace, key), 20_000);
+  await world.settle(pipeline.done(), 5_000);
+  const [answer] = pipeline.answers;
+  equal(answer?.kind === 'corrected' && answer.outcome.kind, 'no-answer');
+  await world.settle(cluster.closeAll());
+});
+
+test('nor does it say that a keyspace is flushed, without the members that have come', async () => {
+  const { cluster, keyspace, world } = await behind();
+  await world.runUntil(() => FIRST.every((name) => cluster.wouldAsk('n1', name)));
+  equal(await world.settle((cluster.node('n1') as Node).flush(keyspace)), false);
+  await world.settle(cluster.closeAll());
+});
+
+test('the flush of another node holds there for their writes as well', async () => {
+  const { cluster, dot, key, keyspace, world } = await behind();
+  await world.runUntil(() => cluster.wouldAsk('n2', 'n1'));
+  equal(await world.settle((cluster.node('n2') as Node).flush(keyspace)), true);
+  await world.settle(cluster.closeAll());
+  ok(knows(await world.settle(cluster.contents('n1')), `${keyspace}/${key}`, dot));
+});

@@ -1,0 +1,215 @@
+// A node that lost its disk has forgotten writes that it had acknowledged. Until it is rebuilt, its
+// missing keys do not count as answers, and its values do not prove that there is nothing newer
+// (replication/rebuild).
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Node } from '../../src/node/node.ts';
+import type { WriteRequest } from '../../src/node/store.ts';
+import { LATEST, type Saboteur, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
+import { hidingRebuild } from '../oracles/canaries.ts';
+import { PlainPipeline } from '../workloads/plain-pipeline.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+/** Interval of periodic comparisons: so long that they run only for rebuilds. */
+const HOUR_MS = 3_600_000;
+
+class Story {
+  readonly world = new SimWorld(1);
+  readonly cluster: SimCluster;
+
+  constructor(saboteur: Saboteur = (host) => host) {
+    const options = { saboteur, antiEntropyMs: HOUR_MS, storage: {} };
+    this.cluster = new SimCluster(this.world, 3, options);
+  }
+
+  async begin(): Promise<this> {
+    for (const name of this.cluster.names) await this.start(name);
+    await this.rebuilt();
+    return this;
+  }
+
+  node(name: string): Node {
+    return this.cluster.node(name) as Node;
+  }
+
+  async start(name: string): Promise<void> {
+    await this.world.settle(this.cluster.start(name));
+    await this.world.runFor(1_000);
+  }
+
+  async rebuilt(): Promise<void> {
+    await this.world.runUntil(() => this.cluster.isRebuilt(), 60_000);
+  }
+
+  /** Only these two nodes reach each other. */
+  async together(one: string, other: string): Promise<void> {
+    this.world.network.healAll();
+    const rest = this.cluster.names.filter((name) => name !== one && name !== other);
+    this.world.network.partition([one, other], rest);
+    await this.world.runFor(3_000);
+  }
+
+  async wipe(name: string): Promise<void> {
+    this.cluster.crash(name);
+    this.world.node(name).wipeDisk();
+    await this.start(name);
+  }
+
+  async put(name: string, value: string, more: Partial<WriteRequest> = {}): Promise<string> {
+    const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
+    const request = { keyspace: LATEST, key: Buffer.from('k'), change, ...more };
+    return (await this.world.settle(this.node(name).write(request), 5_000)).kind;
+  }
+
+  /** The value, or the kind of the outcome. */
+  async read(name: string, r: number, key = 'k'): Promise<string> {
+    const request = { keyspace: LATEST, key: Buffer.from(key), r };
+    const read = await this.world.settle(this.node(name).get(request), 5_000);
+    return read.kind === 'found' ? `${read.values[0]?.value}` : read.kind;
+  }
+}
+
+/** The answer to a plain read of `k`: the value, or the kind of the outcome. */
+async function readPlain(story: Story, name: string): Promise<string> {
+  const pipeline = new PlainPipeline(story.node(name));
+  assert.ok(pipeline.get(LATEST, 'k'), 'the read travels in a batch');
+  await story.world.settle(pipeline.done(), 5_000);
+  const [answer] = pipeline.answers;
+  if (answer?.kind === 'value') return answer.value ?? 'missing';
+  return answer?.kind === 'corrected' ? answer.outcome.kind : 'no answer';
+}
+
+/**
+ * `before` is on all nodes, and `new` on n1 and n2 only. Then n2 loses its disk, and n1 is down.
+ */
+async function afterLoss(before: string | undefined, saboteur?: Saboteur): Promise<Story> {
+  const story = await new Story(saboteur).begin();
+  if (before !== undefined) assert.equal(await story.put('n3', before, { w: 3 }), 'ok');
+  await story.together('n1', 'n2');
+  assert.equal(await story.put('n1', 'new'), 'ok');
+  await story.together('n2', 'n3');
+  await story.wipe('n2');
+  return story;
+}
+
+for (const before of [undefined, 'old']) {
+  const stale = before ?? 'missing';
+  test(`a disk is lost after an acknowledged write: no quorum says ${stale}`, async () => {
+    const story = await afterLoss(before);
+    for (const name of ['n2', 'n3']) assert.equal(await story.read(name, 2), 'no-answer');
+    assert.equal(await readPlain(story, 'n3'), 'no-answer');
+    assert.equal(await story.read('n2', 1), stale, 'n3 may say what it has, alone');
+    story.world.network.healAll();
+    await story.rebuilt();
+    await story.together('n2', 'n3');
+    for (const name of ['n2', 'n3']) assert.equal(await story.read(name, 2), 'new');
+    // The canary: a node that does not say that it is being rebuilt.
+    const broken = await afterLoss(before, hidingRebuild);
+    assert.equal(await broken.read('n3', 2), stale);
+  });
+}
+
+test('conditions that no quorum can check are refused; plain writes count', async () => {
+  const story = await afterLoss(undefined);
+  assert.equal(await story.put('n3', 'first', { condition: 'absent' }), 'not-applied');
+  assert.equal(await story.put('n2', 'newer', { w: 2 }), 'ok');
+  story.world.network.healAll();
+  await story.world.runFor(3_000);
+  assert.equal(await story.read('n1', 2), 'newer');
+});
+
+test('where siblings are kept, a put stands beside what only an absent node has', async () => {
+  const story = await new Story().begin();
+  const siblings = { keyspace: SIBLINGS } as const;
+  const values = async () => {
+    const request = { ...siblings, key: Buffer.from('k'), r: 3 };
+    const read = await story.world.settle(story.node('n3').get(request), 5_000);
+    return read.kind === 'found' ? read.values.map(({ value }) => String(value)).sort() : read.kind;
+  };
+  await story.together('n1', 'n2');
+  assert.equal(await story.put('n1', 'first', siblings), 'ok');
+  await story.together('n2', 'n3');
+  await story.wipe('n2');
+  assert.equal(await story.put('n3', 'second', siblings), 'ok');
+  story.world.network.healAll();
+  await story.rebuilt();
+  assert.deepEqual(await values(), ['first', 'second']);
+  assert.equal(await story.put('n3', 'third', siblings), 'ok');
+  assert.deepEqual(await values(), ['third']);
+});
+
+test('the next write replaces values that only the lost disk had seen', async () => {
+  const story = await new Story().begin();
+  const { network } = story.world;
+  story.world.node('n1').quartz.setSkew(3_600_000);
+  await story.together('n1', 'n2');
+  assert.equal(await story.put('n1', 'new'), 'ok');
+  await story.together('n2', 'n3');
+  await story.wipe('n2');
+  network.healAll();
+  await story.world.runUntil(() => story.node('n2').metrics().membersAlive === 3);
+  await story.world.runUntil(() => story.node('n3').metrics().membersAlive === 3);
+  assert.ok(story.node('n2').metrics().slotsRebuilding > 0, 'it comes too late to see anything');
+  network.setLink('n1', 'n3', { delayMsMin: 100 });
+  assert.equal(await story.put('n3', 'newer'), 'ok');
+  await story.rebuilt();
+  await story.world.runUntil(() => story.node('n1').metrics().membersAlive === 3);
+  for (const name of ['n1', 'n2', 'n3']) assert.equal(await story.read(name, 3), 'newer');
+});
+
+test('a node that was killed or restarted needs no rebuild', async () => {
+  const story = await new Story().begin();
+  await story.put('n1', 'v', { w: 3 });
+  await story.together('n2', 'n3');
+  story.cluster.crash('n2');
+  await story.start('n2');
+  await story.world.settle(story.cluster.stop('n3'));
+  await story.start('n3');
+  assert.equal(await story.read('n2', 2), 'v');
+  assert.equal(await story.read('n2', 2, 'other'), 'missing');
+});
+
+test('rebuilding goes on after a crash', async () => {
+  const story = await afterLoss(undefined);
+  story.cluster.crash('n2');
+  await story.start('n2');
+  assert.equal(await story.read('n3', 2), 'no-answer');
+});
+
+test('a new cluster serves at once, even before its last node starts', async () => {
+  const story = new Story();
+  for (const name of ['n1', 'n2']) await story.world.settle(story.cluster.start(name));
+  // The nodes see each other, but have not compared anything yet.
+  await story.world.runFor(100);
+  assert.equal(await story.read('n1', 2), 'missing');
+  assert.equal(await story.put('n1', 'v', { condition: 'absent' }), 'ok');
+  assert.equal(await story.read('n2', 2), 'v');
+  await story.world.settle(story.cluster.start('n3'));
+  await story.world.runFor(100);
+  assert.equal(await story.read('n3', 2, 'other'), 'missing');
+  assert.equal(await story.read('n3', 3), 'v');
+  await story.rebuilt();
+});
+
+test('a node whose directory went back in time votes in no read once that is noticed', async () => {
+  const story = await new Story().begin();
+  await story.world.settle(story.cluster.stop('n3'));
+  const backup = story.world.node('n3').directory.backup();
+  await story.start('n3');
+  await story.together('n1', 'n3');
+  for (const key of ['a', 'b']) {
+    assert.equal(await story.put('n3', 'v', { key: Buffer.from(key) }), 'ok');
+  }
+  await story.world.settle(story.cluster.stop('n3'));
+  story.world.node('n3').directory.restore(backup);
+  await story.start('n3');
+  // n1 knows a later incarnation of the node than the node itself.
+  assert.equal(await story.put('n3', 'w', { key: Buffer.from('b') }), 'ok');
+  await story.together('n2', 'n3');
+  assert.equal(await story.read('n2', 2, 'a'), 'no-answer');
+  story.world.network.healAll();
+  await story.rebuilt();
+  await story.together('n2', 'n3');
+  assert.equal(await story.read('n2', 2, 'a'), 'v');
+});

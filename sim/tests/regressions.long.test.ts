@@ -1,0 +1,72 @@
+// Directed schedules for bugs that random seeds reach too rarely. Each has its mutant in
+// mutants/regression-mutants.ts.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { NodeId } from '../../src/base/ids.ts';
+import { actorOf } from '../../src/causality/dot.ts';
+import { Side } from '../../src/replication/repair/test-sides.ts';
+import { slotOf } from '../../src/ring/slot.ts';
+import { TestServer } from '../../src/storage/test-engine.ts';
+import { LATEST, TINY_STORAGE } from '../cluster/cluster.ts';
+import { KEY, put, started, textOf } from '../cluster/led-slot.ts';
+
+test('a transaction whose leader loses its disk after the intent is indeterminate', async () => {
+  const { cluster, node, world } = await started();
+  await world.runFor(2_000);
+  const transact = async (name: string, text: string) => {
+    const read = await node(name).get({ keyspace: LATEST, key: KEY });
+    ok(read.kind !== 'no-answer');
+    const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
+    const items = [
+      { key: KEY, context: read.context, change },
+      { key: Buffer.from(`${KEY}${text}`), context: [], change },
+    ];
+    return await node(name).transact({ keyspace: LATEST, items }, false);
+  };
+  const first = await world.settle(transact('n1', 'old'));
+  ok(first.kind === 'ok');
+  const leader = cluster.nameOf(first.receipt.nodes[0] as NodeId);
+  await world.runFor(100);
+  // The leader's own copy of the intent fails, while the other replicas store theirs.
+  world.node(leader).directory.failNextSync();
+  equal((await world.settle(transact(leader, 'new'))).kind, 'indeterminate');
+});
+
+/** Node n1 has restarted, so it has no terms, and all its tables are damaged. */
+async function withDamagedTables(keys: readonly Buffer[]) {
+  const setting = await started({ storage: TINY_STORAGE });
+  const { cluster, node, world } = setting;
+  await world.settle(Promise.all(keys.map((key) => node('n1').write(put(key, 'x')))));
+  await world.runFor(500);
+  await world.settle(cluster.stop('n1'));
+  await world.settle(cluster.start('n1'));
+  const { directory } = world.node('n1');
+  for (const name of directory.names().filter((each) => each.startsWith('table-'))) {
+    directory.rot(name, 30);
+  }
+  return setting;
+}
+
+test('a node that drops a damaged slot while it claims it does not answer from it', async () => {
+  const keys = Array.from({ length: 30 }, (_, n) => Buffer.from(`key ${n}`));
+  // A first run finds the moment of the drop, which the second run repeats.
+  const trial = await withDamagedTables(keys);
+  await trial.world.runUntil(() => trial.node('n1').metrics().damagedSlotsDropped > 0, 60_000);
+  const { node, world } = await withDamagedTables(keys);
+  await world.runFor(trial.world.nowMs - world.nowMs - 3);
+  const reads = keys.map(async (key, at) => {
+    await world.sleep(at / 10);
+    return await textOf(node('n1'), key);
+  });
+  const answers = await world.settle(Promise.all(reads));
+  deepEqual(new Set([...answers, 'no-answer']), new Set(['x', 'no-answer']));
+});
+
+test('a hint is delivered although its recipients have concurrent contexts', async () => {
+  const server = new TestServer();
+  const { replica } = new Side(0, await server.restart(), server.world.node('other').boot().clock);
+  const hint = { target: 7, at: { keyspace: LATEST, slot: slotOf(KEY), key: KEY }, sinceMs: 1 };
+  const contexts = [2, 3].map((node) => [{ actor: actorOf(node, 1), counter: 1 }]);
+  equal(await server.settle(Promise.resolve(replica.delivered(hint, contexts, undefined))), true);
+});

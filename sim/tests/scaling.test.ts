@@ -1,0 +1,51 @@
+// Whoever is cut off from the others takes itself for the steward. It may not order machines: it
+// would stop those of members that it never met.
+
+import { deepEqual, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+/** Notes what it is asked for, and whether the node that asks knows the latest. */
+class Notes implements Machines {
+  readonly problem = undefined;
+  asked: { readonly target: MachineTarget; readonly isLatest: boolean }[] = [];
+
+  leaverAmong(members: readonly string[]): string | undefined {
+    return members.at(-1);
+  }
+
+  want(target: MachineTarget | undefined, isLatest: () => Promise<boolean>): void {
+    if (target === undefined) return;
+    isLatest().then((isSure) => this.asked.push({ target, isLatest: isSure }));
+  }
+
+  async close(): Promise<void> {}
+}
+
+test('a node that is cut off does not know which machines there should be', async () => {
+  const world = new SimWorld(1);
+  const machines = new Notes();
+  const rules = { min: 3, max: 9, upAfterMs: 60_000, downAfterMs: 600_000 };
+  const cluster = new SimCluster(world, 3, { scaling: { rules, machines } });
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => machines.asked.some(({ isLatest }) => isLatest), 60_000);
+  world.network.isolate('n3');
+  await world.runFor(20_000);
+  await world.settle(cluster.join('n4'));
+  machines.asked = [];
+  await world.runFor(30_000);
+  const orders = (isSure: boolean) => {
+    const some = machines.asked.filter(({ isLatest }) => isLatest === isSure);
+    return [...new Set(some.map(({ target }) => target.present.toSorted().join(' ')))];
+  };
+  deepEqual(orders(true), ['n1 n2 n3 n4']);
+  deepEqual(orders(false), ['n1 n2 n3'], 'n3 takes itself for the steward');
+  world.network.rejoin('n3');
+  machines.asked = [];
+  await world.runFor(30_000);
+  ok(machines.asked.length > 0);
+  deepEqual(orders(false), []);
+  await world.settle(cluster.closeAll());
+});

@@ -1,0 +1,50 @@
+// Tests the tests: each bug that the product once had must still fail the test that stands for it,
+// and the oracles must catch the mutants that are cheap to hunt. Whole clusters under faults also
+// run on more seeds than in scenario.test.ts. The release suite has all mutants and canaries.
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { describeKiller, readKillers } from '../mutants/killers.ts';
+import { MUTANTS } from '../mutants/mutants.ts';
+import { REGRESSION_MUTANTS } from '../mutants/regression-mutants.ts';
+import { huntMutant, isKilledBy } from '../runs/mutant-hunt.ts';
+import { runScenario } from '../runs/scenario.ts';
+
+const KILLERS = readKillers();
+const FRESH_SEEDS = 6;
+const REFRESH = 'npm run sim -- --mutants --write';
+
+// Mutants run in other processes, so this process can run its own seeds meanwhile.
+describe('the simulator', { concurrency: true }, () => {
+  describe('with a mutant', { concurrency: false }, () => {
+    for (const mutant of REGRESSION_MUTANTS) {
+      it(`regression: ${mutant.name}`, async () => {
+        const killer = KILLERS.get(mutant.name);
+        assert.ok(killer !== undefined, `no killer is recorded; run: ${REFRESH}`);
+        const decayed = `${describeKiller(killer)} does not notice the bug; run: ${REFRESH}`;
+        assert.ok(await isKilledBy(mutant, killer), decayed);
+      });
+    }
+
+    for (const mutant of MUTANTS.filter(({ oracle, isCostly }) => oracle && !isCostly)) {
+      it(`canary: ${mutant.name}`, async (t) => {
+        const recorded = KILLERS.get(mutant.name);
+        const killer = await huntMutant(mutant, { recorded, fromSeed: 1, seedsMax: 120 });
+        assert.ok(killer, `120 seeds did not catch it: the oracle of ${mutant.oracle} is blind`);
+        if (killer !== recorded) t.diagnostic(`this is faster after: ${REFRESH}`);
+      });
+    }
+  });
+
+  describe('in this process', { concurrency: false }, () => {
+    it(`${FRESH_SEEDS} seeds of crashes, partitions, bad disks keep every promise`, async () => {
+      let acknowledged = 0;
+      for (let seed = 10_001; seed <= 10_000 + FRESH_SEEDS; seed++) {
+        const report = await runScenario(seed);
+        acknowledged += report.acknowledged;
+        assert.deepEqual(report.findings, [], `replay: npm run sim -- --seed ${seed}`);
+      }
+      assert.ok(acknowledged > 50 * FRESH_SEEDS, `only ${acknowledged} writes were acknowledged`);
+    });
+  });
+});

@@ -1,0 +1,255 @@
+// Requests while their slots get other first primaries, of which nodes learn one after the other:
+// SET NX is granted once, and whoever learns of it late still finds who takes what it forwards.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KeyspaceNumber, Slot } from '../../src/base/ids.ts';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { slotOf } from '../../src/ring/slot.ts';
+import { cancelled, changed } from '../../src/topology/steps.ts';
+import { type AgreedTopology, ARRIVED, FILLING, SWITCHING } from '../../src/topology/topology.ts';
+import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const KEYS = Array.from({ length: 400 }, (_, i) => `k${i}`);
+const SINGLE: Keyspace = {
+  ...DEFAULT_KEYSPACE,
+  number: 40 as KeyspaceNumber,
+  name: 'single',
+  n: 1,
+};
+/** How much longer than others some nodes wait for a topology. */
+const LATE_MS = 100;
+const SLOW_MS = 20;
+
+test('SET NX is granted once while two nodes each take themselves for the first', async () => {
+  const { world, cluster, first } = await growing(1);
+  const late = cluster.names.find((name) => name !== first) as string;
+  const [former, next] = [late, 'n4'].map((name) => cluster.node(name) as Node) as [Node, Node];
+  delay(world, cluster, (_, to) => to === late);
+  const contested = () => {
+    return KEYS.filter((key) => {
+      if (stageAt(former, key) !== FILLING || stageAt(next, key) !== SWITCHING) return false;
+      return leaderAt(former, key) === late && leaderAt(next, key) === 'n4';
+    });
+  };
+  await world.runUntil(() => contested().length > 0, 120_000);
+  const claims = contested().map((key) => Promise.all([claim(former, key), claim(next, key)]));
+  const outcomes = await world.settle(Promise.all(claims));
+  assert.ok(outcomes.length > 0);
+  for (const pair of outcomes) assert.deepEqual(pair.sort(), ['condition-failed', 'ok']);
+});
+
+test('SET NX is granted once while only one node knows who is the first', async () => {
+  const { world, cluster, first } = await growing(2);
+  const steward = cluster.node(first) as Node;
+  delay(world, cluster, (from) => from === first);
+  const others = cluster.running().filter((node) => node !== steward);
+  const contested = () => {
+    return KEYS.filter((key) => {
+      if (stageAt(steward, key) !== SWITCHING) return false;
+      return others.every((node) => stageAt(node, key) === FILLING);
+    });
+  };
+  await world.runUntil(() => contested().length > 0, 120_000);
+  const keys = contested();
+  const forwarded = keys.map((key) => claim(steward, key));
+  await world.runFor(LATE_MS);
+  const claims = keys.map((key, place) => {
+    return Promise.all([forwarded[place], ...others.map((node) => claim(node, key))]);
+  });
+  for (const each of await world.settle(Promise.all(claims), 20_000)) {
+    assert.equal(each.filter((kind) => kind === 'ok').length, 1, `${each}`);
+  }
+});
+
+test('SET NX is granted once while a primary is asked that is to lead next', async () => {
+  const { world, cluster, first } = await started(3, 4);
+  const leaving = cluster.names.findLast((name) => name !== first) as string;
+  const leave = (known: AgreedTopology) => {
+    return changed(known, cluster.idOf(leaving), { membership: 'leaving' });
+  };
+  await world.settle(cluster.change(leave));
+  const [steward, leader] = [first, leaving].map((name) => cluster.node(name)) as [Node, Node];
+  delay(world, cluster, (from) => from === first);
+  // So slow that two nodes can decide at the same time.
+  delay(world, cluster, (from) => from !== first, SLOW_MS);
+  const contested = () => {
+    return KEYS.filter((key) => {
+      if (leaderAt(leader, key) !== leaving || stageAt(steward, key) !== SWITCHING) return false;
+      return leaderAt(steward, key) !== first && stageAt(leader, key) === FILLING;
+    });
+  };
+  await world.runUntil(() => contested().length > 0, 120_000);
+  const keys = contested();
+  const forwarded = keys.map((key) => claim(steward, key));
+  await world.runFor(LATE_MS - SLOW_MS / 2);
+  const claims = keys.map((key, place) => Promise.all([forwarded[place], claim(leader, key)]));
+  for (const pair of await world.settle(Promise.all(claims), 20_000)) {
+    assert.deepEqual(pair.sort(), ['condition-failed', 'ok']);
+  }
+});
+
+test('SET NX is granted once if a move is cancelled that has just changed its leader', async () => {
+  const { world, cluster, first } = await growing(1);
+  const late = cluster.names.find((name) => name !== first) as string;
+  const names = [first, late, 'n4'];
+  const [steward, former, next] = names.map((name) => cluster.node(name)) as [Node, Node, Node];
+  delay(world, cluster, (from, to) => from === late || to === late);
+  const contested = () => {
+    return KEYS.filter((key) => leaderAt(former, key) === late && leaderAt(steward, key) === 'n4');
+  };
+  await world.runUntil(() => contested().length > 0, 120_000);
+  const { epoch } = steward.topology;
+  const cancelling = cluster.change(cancelled, steward);
+  await world.runFor(LATE_MS / 2);
+  const keys = contested();
+  const earlier = keys.map((key) => claim(former, key));
+  await world.runUntil(() => next.topology.epoch > epoch, 20_000);
+  const claims = keys.map((key, place) => Promise.all([earlier[place], claim(next, key)]));
+  const outcomes = await world.settle(Promise.all(claims), 20_000);
+  assert.ok(outcomes.length > 0);
+  for (const pair of outcomes) assert.deepEqual(pair.sort(), ['condition-failed', 'ok']);
+  await world.settle(cancelling, 20_000);
+});
+
+test('who counts while a slot gets another leader misses no acknowledged write', async () => {
+  const { world, cluster, first } = await growing(1);
+  const late = cluster.names.find((name) => name !== first) as string;
+  const [steward, former] = [first, late].map((name) => cluster.node(name)) as [Node, Node];
+  const put = (node: Node, key: string, value: string) => {
+    const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
+    return node.write({ keyspace: LATEST, key: Buffer.from(key), change });
+  };
+  const isAt = (node: Node, stage: number) => () => node.topology.stageOf(0 as Slot) === stage;
+  await world.runUntil(isAt(former, FILLING), 60_000);
+  const keys = Array.from({ length: 10_000 }, (_, i) => `key-${i}`).filter((key) => {
+    return leaderAt(former, key) === late && !keeps(late, former, key);
+  });
+  await world.settle(Promise.all(keys.map(async (key) => put(former, key, '5'))));
+  delay(world, cluster, (from, to) => from === late || to === late, SLOW_MS);
+  await world.runUntil(isAt(steward, SWITCHING), 60_000);
+  // The next values reach neither the former leader nor the next one.
+  world.network.onFrame = (from, to, frame) => {
+    const isLost = from !== late && [late, 'n4'].includes(to) && frame.includes('key-');
+    const delayMsMin = [from, to].includes(late) ? SLOW_MS : 0;
+    world.network.setLink(from, to, { delayMsMin, lossChance: isLost ? 1 : 0 });
+  };
+  const add = async (key: string) => {
+    await put(steward, key, '10');
+    const change = { kind: 'edit', name: 'add', words: [Buffer.from('1')] } as const;
+    const outcome = await former.write({ keyspace: LATEST, key: Buffer.from(key), change });
+    return outcome.kind === 'ok' ? String(outcome.previous?.value) : outcome.kind;
+  };
+  const before: Promise<string>[] = [];
+  while (isAt(former, FILLING)()) {
+    before.push(add(keys.pop() as string));
+    await world.runFor(2);
+  }
+  assert.deepEqual([...new Set(await world.settle(Promise.all(before), 20_000))], ['10']);
+});
+
+test('who learns late that slots have moved is refused nothing', async () => {
+  const { world, cluster, first } = await growing(1);
+  const late = cluster.names.find((name) => name !== first) as string;
+  const node = cluster.node(late) as Node;
+  delay(world, cluster, (_, to) => to === late);
+  const outcomes = new Set<string>();
+  const use = async (key: Buffer) => {
+    const change = { kind: 'put', value: key, expiresAt: 0 } as const;
+    const at = { keyspace: SINGLE.number, key };
+    const swap = await node.write({ keyspace: LATEST, key, change, returnPrevious: true });
+    const put = await node.write({ ...at, change });
+    outcomes.add(`${swap.kind}, ${put.kind}, ${(await node.get(at)).kind}`);
+  };
+  const open: Promise<void>[] = [];
+  await world.runUntil(() => node.topology.placement.moving !== undefined, 60_000);
+  for (let i = 0; node.topology.placement.moving !== undefined; i++) {
+    open.push(use(Buffer.from(`k${i}`)));
+    await world.runFor(4);
+  }
+  await world.settle(Promise.all(open), 20_000);
+  assert.deepEqual([...outcomes], ['ok, ok, found']);
+});
+
+test('who hears late that the leader of a moving slot is back is refused nothing', async () => {
+  for (const stage of [SWITCHING, ARRIVED]) {
+    const { world, cluster, first } = await started(3, 5);
+    const node = cluster.node(first) as Node;
+    const [killed, leaving] = cluster.names.filter((name) => name !== first) as [string, string];
+    const leave = (known: AgreedTopology) => {
+      return changed(known, cluster.idOf(leaving), { membership: 'leaving' });
+    };
+    await world.settle(cluster.change(leave));
+    await world.runUntil(() => KEYS.some((key) => stageAt(node, key) === stage), 60_000);
+    // All nodes take that topology, so that they differ only on who is alive.
+    await world.runFor(3 * LATE_MS);
+    cluster.crash(killed);
+    delay(world, cluster, (...ends) => ends.includes(first) && ends.includes(killed));
+    await world.runFor(LATE_MS);
+    const back = cluster.start(killed);
+    const claims: Promise<string>[] = [];
+    for (const key of KEYS) {
+      claims.push(claim(node, key));
+      await world.runFor(2);
+    }
+    assert.deepEqual([...new Set(await world.settle(Promise.all(claims), 20_000))], ['ok']);
+    await world.settle(back);
+  }
+});
+
+/** Three nodes, and a fourth that has joined and is about to get slots. */
+async function growing(seed: number) {
+  const running = await started(seed, 3);
+  assert.ok(await running.world.settle(running.cluster.join('n4')));
+  return running;
+}
+
+async function started(seed: number, size: number) {
+  const world = new SimWorld(seed);
+  const keyspaces = [DEFAULT_KEYSPACE, SINGLE];
+  const cluster = new SimCluster(world, size, { storage: {}, keyspaces });
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.running().every((node) => node.served().hasQuorum));
+  await world.runUntil(() => cluster.isRebuilt());
+  const { members, voters } = cluster.topology;
+  // The steward, which takes each topology first.
+  const first = members[voters[0]?.member as number]?.name as string;
+  return { world, cluster, first };
+}
+
+function delay(
+  { network }: SimWorld,
+  { names }: SimCluster,
+  isLate: (from: string, to: string) => boolean,
+  delayMsMin = LATE_MS,
+): void {
+  for (const from of names) {
+    for (const to of names) {
+      if (from !== to && isLate(from, to)) network.setLink(from, to, { delayMsMin });
+    }
+  }
+}
+
+function stageAt({ topology }: Node, key: string): number {
+  return topology.stageOf(slotOf(Buffer.from(key)));
+}
+
+function leaderAt({ topology }: Node, key: string): string | undefined {
+  const slot = slotOf(Buffer.from(key));
+  return topology.members[topology.primaries(topology.keyspace(LATEST), slot)[0] as number]?.name;
+}
+
+/** Whether the member is to keep a slot that is filling. */
+function keeps(name: string, { topology }: Node, key: string): boolean {
+  const slot = slotOf(Buffer.from(key));
+  const next = topology.otherSide(topology.keyspace(LATEST), slot)?.primaries ?? [];
+  return next.some((member) => topology.members[member]?.name === name);
+}
+
+async function claim(node: Node, key: string): Promise<string> {
+  const change = { kind: 'put', value: Buffer.from('mine'), expiresAt: 0 } as const;
+  const request = { keyspace: LATEST, key: Buffer.from(key), change };
+  return (await node.write({ ...request, condition: 'absent' })).kind;
+}

@@ -1,0 +1,161 @@
+// A cluster follows its traffic: four times the load makes it grow until no node is too busy, and
+// when the load is as before it shrinks again. Everything takes an eighth of the usual time.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { seedsFrom } from '../../src/base/test-repeats.ts';
+import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
+import type { Node } from '../../src/node/node.ts';
+import { USUAL_SCALE_TIMES } from '../../src/topology/scaling.ts';
+import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { Meter } from '../world/metered-host.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
+
+const SPEED = 8;
+const MINUTE = 60_000 / SPEED;
+const RULES = {
+  ...{ min: 3, max: 12 },
+  upAfterMs: USUAL_SCALE_TIMES.upAfterMs / SPEED,
+  downAfterMs: USUAL_SCALE_TIMES.downAfterMs / SPEED,
+};
+/** Processor time of a request on the node that a client asks. */
+const REQUEST_MS = 50;
+/** With it three nodes work for a quarter of the time. */
+const CALM_PER_SECOND = 13;
+const KEYS = 100;
+
+class Traffic implements Machines {
+  readonly world: SimWorld;
+  readonly meters = new Map<string, Meter>();
+  readonly cluster: SimCluster;
+  readonly wanted: number[] = [];
+  readonly problem = undefined;
+  readonly #written = new Map<string, string>();
+  readonly #dice: SimRandom;
+  #changing: string | undefined;
+  #requests = 0;
+  failed = 0;
+  wrong = 0;
+
+  constructor(seed: number) {
+    this.world = new SimWorld(seed);
+    this.#dice = this.world.random.fork('traffic');
+    this.cluster = new SimCluster(this.world, 3, {
+      storage: {},
+      scaling: { rules: RULES, machines: this },
+      saboteur: (host, name) => {
+        const meter = new Meter(host.clock);
+        this.meters.set(name, meter);
+        return meter.host(host);
+      },
+    });
+  }
+
+  leaverAmong(members: readonly string[]): string | undefined {
+    return members.at(-1);
+  }
+
+  want(target: MachineTarget | undefined): void {
+    if (target === undefined) return;
+    if (this.wanted.at(-1) !== target.nodes) this.wanted.push(target.nodes);
+    if (this.#changing !== undefined) return;
+    const { cluster } = this;
+    const gone = target.gone.find((name) => cluster.names.includes(name));
+    if (target.nodes > target.present.length) {
+      const name = `n${this.meters.size + 1}`;
+      this.#change(name, cluster.join(name));
+    } else if (gone !== undefined) {
+      const node = cluster.node(gone);
+      cluster.dismiss(gone);
+      this.#change(gone, cluster.stop(gone, node));
+    }
+  }
+
+  close(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  #change(name: string, done: Promise<boolean>): void {
+    this.#changing = name;
+    done.finally(() => {
+      this.#changing = undefined;
+    });
+  }
+
+  /** Clients ask so often, for so long; answers how busy the busiest node was in its last part. */
+  async flow(perSecond: number, minutes: number, lastMinutes: number): Promise<number> {
+    const endMs = this.world.nowMs + minutes * MINUTE;
+    let before = new Map<string, number>();
+    while (this.world.nowMs < endMs) {
+      const isLast = this.world.nowMs > endMs - lastMinutes * MINUTE;
+      if (isLast && before.size === 0) before = this.#worked();
+      this.#ask();
+      await this.world.runFor(this.#dice.exponential(1_000 / perSecond));
+    }
+    const shares = [...this.#worked()].map(([name, ms]) => {
+      return (ms - (before.get(name) ?? ms)) / (lastMinutes * MINUTE);
+    });
+    return Math.max(...shares);
+  }
+
+  #worked(): Map<string, number> {
+    return new Map([...this.meters].map(([name, { busyMs }]) => [name, busyMs]));
+  }
+
+  #ask(): void {
+    const name = this.#dice.pick(this.cluster.names);
+    const node = this.cluster.node(name);
+    if (node === undefined) return;
+    const key = `k${this.#requests++ % KEYS}`;
+    this.meters.get(name)?.work(REQUEST_MS, () => {
+      this.#run(node, key).catch(() => {
+        this.failed += 1;
+      });
+    });
+  }
+
+  async #run(node: Node, key: string): Promise<void> {
+    const at = { keyspace: LATEST, key: Buffer.from(key) };
+    if (this.#dice.chance(0.3)) {
+      const value = `${this.#requests}`;
+      const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
+      const { kind } = await node.write({ ...at, change });
+      if (kind !== 'ok') this.failed += 1;
+      this.#written.set(key, value);
+    } else {
+      const { kind } = await node.get(at);
+      if (kind === 'no-answer') this.failed += 1;
+      if (kind === 'missing' && this.#written.has(key)) this.wrong += 1;
+    }
+  }
+}
+
+async function growAndShrink(seed: number): Promise<string> {
+  const traffic = new Traffic(seed);
+  const { cluster, world } = traffic;
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+
+  ok((await traffic.flow(CALM_PER_SECOND, 8, 4)) < 0.5);
+  equal(cluster.names.length, 3);
+  const busy = await traffic.flow(4 * CALM_PER_SECOND, 25, 15);
+  ok(busy < 0.85, `a node works for ${busy} of the time`);
+  const most = cluster.names.length;
+  ok(most > 4 && most < 8, `${most} nodes`);
+  await traffic.flow(CALM_PER_SECOND, 40 * (most - 3) + 10, 4);
+  equal(cluster.names.length, 3);
+
+  const turns = traffic.wanted.filter((count, at, all) => {
+    const [before = count, after = count] = [all[at - 1], all[at + 1]];
+    return (count - before) * (after - count) < 0;
+  });
+  deepEqual(turns, [most], `wanted ${traffic.wanted}`);
+  equal(traffic.wrong, 0);
+  deepEqual(cluster.chronicle.violations, []);
+  return `seed ${seed}: ${most} nodes, ${busy.toFixed(2)} busy`;
+}
+
+test('four times the load makes a cluster grow, and its end makes it shrink', async (t) => {
+  for (const seed of seedsFrom(1, 0.1)) t.diagnostic(await growAndShrink(seed));
+});

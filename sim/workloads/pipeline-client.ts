@@ -1,0 +1,241 @@
+// A client that sends pipelines: some reads and writes at once, without waiting for their answers,
+// to one node, as plain requests (replication/batch/turn-batches.ts). It does what the Redis server
+// does for a connection (server/resp/connection/plain-commands.ts): a request that is not taken, a
+// put of a key that is being read, and a request that would overlap a delete of its key wait until
+// all earlier answers are final, and go the usual way.
+//
+// Its puts have no context and replace all that the coordinator knows. In the siblings keyspace
+// they therefore have keys of their own: the other clients say what they have seen.
+//
+// What must hold for the requests of a pipeline beyond what holds for all:
+//
+//   O13  out of order: a read sees the last put before it in the pipeline, or what replaced that.
+//        It never sees an earlier put, or one that comes after the read.
+
+import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import type { MaybePromise } from '../../src/base/maybe-promise.ts';
+import type { Node } from '../../src/node/node.ts';
+import type { Change, Failure, GetOutcome, WriteOutcome } from '../../src/node/store.ts';
+import { LATEST, SIBLINGS, type SimCluster } from '../cluster/cluster.ts';
+import type { AckWitness } from '../oracles/ack-witness.ts';
+import { type History, isAfter, mayHaveMissed, type WriteRecord } from '../oracles/history.ts';
+import type { ReadWitness } from '../oracles/read-witness.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
+import { withTimeout } from './clients.ts';
+import { type PlainAnswer, PlainPipeline } from './plain-pipeline.ts';
+import { FEW_KEYS, type SharedKeys } from './shared-keys.ts';
+
+export interface PipelineOptions {
+  readonly name: string;
+  readonly operations: number;
+  readonly thinkMsMean: number;
+  readonly keys?: SharedKeys;
+  /** Told of each acknowledgement, and of each answer to a read, at the moment it arrives. */
+  readonly ackWitness?: AckWitness;
+  readonly readWitness?: ReadWitness;
+  /** Names of the nodes that the client may ask; all by default. */
+  readonly asks?: readonly string[];
+  /** Sends a put although the same key is being read: for canaries. */
+  readonly isHasty?: boolean | undefined;
+}
+
+/** A request of a pipeline: a write if it has a record, otherwise a read. */
+interface Sent {
+  readonly keyspace: KeyspaceNumber;
+  readonly key: string;
+  readonly startMs: number;
+  readonly put: WriteRecord | undefined;
+  /** Of a read with an answer: the value, or undefined if there was none. */
+  answer?: { readonly value: string | undefined };
+}
+
+const REQUESTS_MAX = 8;
+const SIBLINGS_CHANCE = 0.3;
+/** Of the writes in the keyspace with the rule `latest`. */
+const DELETE_CHANCE = 0.15;
+const BLIND_KEYS = ['blind-a', 'blind-b'];
+const PIPELINE_CHANCE = 0.8;
+
+export class PipelineClient {
+  readonly #world: SimWorld;
+  readonly #cluster: SimCluster;
+  readonly #history: History;
+  readonly #options: PipelineOptions;
+  readonly #random: SimRandom;
+  readonly #keys: readonly string[];
+
+  constructor(world: SimWorld, cluster: SimCluster, history: History, options: PipelineOptions) {
+    this.#world = world;
+    this.#cluster = cluster;
+    this.#history = history;
+    this.#options = options;
+    this.#random = world.random.fork(`pipelines ${options.name}`);
+    this.#keys = (options.keys ?? FEW_KEYS).latest;
+  }
+
+  async run(): Promise<void> {
+    const { operations, thinkMsMean, asks = this.#cluster.names } = this.#options;
+    for (let step = 0; step < operations; step++) {
+      await this.#world.sleep(this.#random.exponential(thinkMsMean));
+      const nodes = asks.flatMap((name) => this.#cluster.node(name) ?? []);
+      if (nodes.length === 0) continue;
+      const node = this.#random.pick(nodes);
+      if (this.#random.chance(PIPELINE_CHANCE)) await this.#sendPipeline(node);
+      else await this.#sendAlone(node, this.#begin());
+    }
+  }
+
+  async #sendPipeline(node: Node): Promise<void> {
+    const all: Sent[] = [];
+    /** Those of `all` that were taken, in the order of their answers. */
+    const taken: Sent[] = [];
+    let isOver = false;
+    const pipeline = new PlainPipeline(node, (index, answer) => {
+      if (!isOver) this.#conclude(taken[index] as Sent, answer);
+    });
+    const count = this.#random.between(1, REQUESTS_MAX);
+    for (let i = 0; i < count && !isOver; i++) {
+      const sent = this.#begin(all);
+      all.push(sent);
+      const mustWait = taken.some((other, index) => {
+        if (other.key !== sent.key || pipeline.isFinal(index)) return false;
+        if (isDelete(other) || isDelete(sent)) return true;
+        return sent.put !== undefined && !other.put && !this.#options.isHasty;
+      });
+      if (!mustWait && this.#take(pipeline, sent, taken)) continue;
+      isOver = !(await this.#allFinal(pipeline));
+      if (!isOver) await this.#sendAlone(node, sent);
+      else if (sent.put !== undefined)
+        this.#history.conclude(sent.put, NOT_SENT, this.#world.nowMs);
+    }
+    if (!isOver) isOver = !(await this.#allFinal(pipeline));
+    isOver = true;
+    this.#checkOrder(all);
+  }
+
+  /** `before`: the earlier requests of the pipeline. */
+  #begin(before: readonly Sent[] = []): Sent {
+    const isLatest = !this.#random.chance(SIBLINGS_CHANCE);
+    const keyspace = isLatest ? LATEST : SIBLINGS;
+    const key = this.#random.pick(isLatest ? this.#keys : BLIND_KEYS);
+    const startMs = this.#world.nowMs;
+    if (this.#random.chance(0.5)) return { keyspace, key, startMs, put: undefined };
+    const deletes = isLatest && this.#random.chance(DELETE_CHANCE);
+    const value = deletes ? undefined : this.#history.freshValue();
+    const follows = lastPut(before, key);
+    const intent = { keyspace, key, value, seen: undefined, startMs, follows };
+    const put = this.#history.begin(intent);
+    return { keyspace, key, startMs, put };
+  }
+
+  #take(pipeline: PlainPipeline, sent: Sent, taken: Sent[]): boolean {
+    const { keyspace, key, put } = sent;
+    taken.push(sent);
+    let isTaken: boolean;
+    if (put === undefined) isTaken = pipeline.get(keyspace, key);
+    else if (put.value === undefined) isTaken = pipeline.delete(keyspace, key);
+    else isTaken = pipeline.put(keyspace, key, put.value);
+    if (!isTaken) taken.pop();
+    else if (!put) this.#history.reads += 1;
+    return isTaken;
+  }
+
+  /** Whether all answers became final before the client lost its patience. */
+  async #allFinal(pipeline: PlainPipeline): Promise<boolean> {
+    const done = pipeline.done().then(() => true);
+    const areFinal = (await withTimeout(this.#world, this.#history, done)) === true;
+    if (!areFinal) this.#history.readsFailed += 1;
+    return areFinal;
+  }
+
+  async #sendAlone(node: Node, sent: Sent): Promise<void> {
+    const { keyspace, put } = sent;
+    const key = Buffer.from(sent.key);
+    const change = put && changeOf(put);
+    if (!put) this.#history.reads += 1;
+    const outcome: MaybePromise<GetOutcome | WriteOutcome> = change
+      ? node.write({ keyspace, key, change })
+      : node.get({ keyspace, key });
+    this.#concludeWith(sent, await withTimeout(this.#world, this.#history, outcome));
+  }
+
+  #conclude(sent: Sent, answer: PlainAnswer): void {
+    const { plainAnswers } = this.#history;
+    const { put } = sent;
+    if (answer.kind === 'corrected') {
+      if (isDelete(sent)) plainAnswers.deletes += 1;
+      else if (put) plainAnswers.putsResumed += 1;
+      else plainAnswers.getsRepeated += 1;
+      this.#concludeWith(sent, answer.outcome);
+    } else if (answer.kind === 'written') {
+      plainAnswers.putsConfirmed += 1;
+      const { dot, receipt } = answer;
+      const outcome = { kind: 'ok', dot, context: [dot], previous: undefined, receipt } as const;
+      this.#concludeWith(sent, outcome);
+    } else {
+      plainAnswers.getsConfirmed += 1;
+      sent.answer = answer;
+      this.#options.readWitness?.checkValue(sent, answer.value);
+      if (answer.value !== undefined) this.#history.showValue(answer.value);
+    }
+  }
+
+  #concludeWith(sent: Sent, outcome: GetOutcome | WriteOutcome | Failure | undefined): void {
+    const { ackWitness, readWitness } = this.#options;
+    const history = this.#history;
+    const { put } = sent;
+    if (outcome?.kind === 'failed') {
+      history.violations.push(`a request rejected: ${String(outcome.error)}`);
+    } else if (put !== undefined) {
+      const written = outcome as WriteOutcome | undefined;
+      history.conclude(put, written, this.#world.nowMs);
+      if (written?.kind === 'ok') ackWitness?.check(put, written.receipt);
+    } else {
+      const read = outcome as GetOutcome | undefined;
+      if (read === undefined || read.kind === 'no-answer') {
+        history.readsFailed += 1;
+        return;
+      }
+      readWitness?.check({ ...sent, isQuorum: true }, read);
+      if (read.kind === 'found') history.show(read);
+      const value = read.kind === 'found' ? String(read.values[0]?.value) : undefined;
+      if (read.receipt.fallbacks.length === 0) sent.answer = { value };
+    }
+  }
+
+  /** O13. Puts without a known outcome, or with a fallback, may have been seen by nobody. */
+  #checkOrder(all: readonly Sent[]): void {
+    const history = this.#history;
+    for (const [index, { keyspace, key, put, answer }] of all.entries()) {
+      if (put !== undefined || answer?.value === undefined) continue;
+      const shown = history.writeOf(answer.value);
+      const isOwn = (other: Sent) => other.put !== undefined && other.put === shown;
+      const what = `out of order: a read of ${keyspace}/${key} = ${answer.value}`;
+      if (all.slice(index).some(isOwn)) {
+        history.violations.push(`${what}, which its pipeline wrote later`);
+        continue;
+      }
+      const last = lastPut(all.slice(0, index), key);
+      if (last === undefined || last === shown || shown === undefined) continue;
+      if (last.outcome !== 'ok' || last.isSloppy || history.mayBeFlushed(last)) continue;
+      if (shown.isSloppy || !isAfter(last, shown) || mayHaveMissed(last, shown)) continue;
+      history.violations.push(`${what} comes after ${last.value} of the same pipeline`);
+    }
+  }
+}
+
+function isDelete({ put }: Sent): boolean {
+  return put !== undefined && put.value === undefined;
+}
+
+function changeOf({ value }: WriteRecord): Change {
+  if (value === undefined) return { kind: 'delete' };
+  return { kind: 'put', value: Buffer.from(value), expiresAt: 0 };
+}
+
+function lastPut(requests: readonly Sent[], key: string): WriteRecord | undefined {
+  return requests.findLast((other) => other.put !== undefined && other.key === key)?.put;
+}
+
+const NOT_SENT: WriteOutcome = { kind: 'not-applied', needed: 0, got: 0 };

@@ -1,0 +1,146 @@
+// The clocks of a simulated machine. Its hardware clock may run fast or slow (drift), and its wall
+// time may be off (skew) or jump; tests can change this while the world runs. Monotonic time has
+// the same drift, never jumps, and continues over crashes.
+
+import type { Clock, Timer } from '../../src/host/host.ts';
+import type { SimEvents } from './sim-events.ts';
+import type { SimLife } from './sim-life.ts';
+
+/** The wall time at which every world begins: 2026-01-01. */
+export const WALL_MS_AT_START = 1_767_225_600_000;
+
+/** Monotonic clocks start at a value that is neither round nor 0. */
+const MONOTONIC_MS_AT_START = 12_345.678;
+
+/** The hardware clock of a machine, and how busy its processor is. It survives crashes. */
+export class SimQuartz {
+  readonly #events: SimEvents;
+  #rate = 1;
+  #skewMs = 0;
+  /** The local time was #anchorLocalMs at #anchorMs of the world, and advances at #rate since. */
+  #anchorLocalMs = 0;
+  #anchorMs = 0;
+  #busyShare = 0;
+  /** The processor had worked for #busyBeforeMs at #busySinceMs of the local time. */
+  #busyBeforeMs = 0;
+  #busySinceMs = 0;
+
+  constructor(events: SimEvents) {
+    this.#events = events;
+  }
+
+  /** Milliseconds since the world began, as this clock counts them. */
+  localMs(): number {
+    return this.#anchorLocalMs + (this.#events.nowMs - this.#anchorMs) * this.#rate;
+  }
+
+  wallMs(): number {
+    return Math.floor(WALL_MS_AT_START + this.localMs() + this.#skewMs);
+  }
+
+  /** Milliseconds of the world in which this clock advances by `localMs`. */
+  worldMs(localMs: number): number {
+    return localMs / this.#rate;
+  }
+
+  /** Parts per million by which the clock is fast (negative: slow). Real clocks are within 200. */
+  setDrift(ppm: number): void {
+    this.#anchorLocalMs = this.localMs();
+    this.#anchorMs = this.#events.nowMs;
+    this.#rate = 1 + ppm / 1e6;
+  }
+
+  /** Sets the wall time to the local time plus `ms`. */
+  setSkew(ms: number): void {
+    this.#skewMs = ms;
+  }
+
+  /** Wall time jumps by `ms`, forward or back. */
+  jump(ms: number): void {
+    this.#skewMs += ms;
+  }
+
+  busyMs(): number {
+    return this.#busyBeforeMs + (this.localMs() - this.#busySinceMs) * this.#busyShare;
+  }
+
+  /**
+   * Sets the share of the time, from 0 to 1, in which the event loop counts as working. The code of
+   * a simulated node takes no time, so its load says nothing about it.
+   */
+  setBusy(share: number): void {
+    this.#busyBeforeMs = this.busyMs();
+    this.#busySinceMs = this.localMs();
+    this.#busyShare = share;
+  }
+}
+
+export class SimClock implements Clock {
+  readonly #quartz: SimQuartz;
+  readonly #life: SimLife;
+
+  constructor(quartz: SimQuartz, life: SimLife) {
+    this.#quartz = quartz;
+    this.#life = life;
+  }
+
+  monotonicMs(): number {
+    return MONOTONIC_MS_AT_START + this.#quartz.localMs();
+  }
+
+  wallMs(): number {
+    return this.#quartz.wallMs();
+  }
+
+  busyMs(): number {
+    return this.#quartz.busyMs();
+  }
+
+  after(ms: number, run: () => void): Timer {
+    return new SimTimer(ms, run, this, this.#quartz, this.#life);
+  }
+
+  about(ms: number, run: () => void): Timer {
+    return this.after(ms, run);
+  }
+
+  /** A turn of the simulated event loop ends after a microsecond. */
+  atTurnEnd(run: () => void): void {
+    this.#life.after(0, 'turn end', run);
+  }
+}
+
+class SimTimer implements Timer {
+  readonly #clock: SimClock;
+  readonly #quartz: SimQuartz;
+  readonly #life: SimLife;
+  readonly #dueMs: number;
+  #run: (() => void) | undefined;
+  #sleep: Timer;
+
+  constructor(ms: number, run: () => void, clock: SimClock, quartz: SimQuartz, life: SimLife) {
+    this.#clock = clock;
+    this.#quartz = quartz;
+    this.#life = life;
+    this.#dueMs = clock.monotonicMs() + ms;
+    this.#run = run;
+    this.#sleep = this.#sleepFor(ms);
+  }
+
+  cancel(): void {
+    this.#run = undefined;
+    this.#sleep.cancel();
+  }
+
+  #sleepFor(ms: number): Timer {
+    const worldMs = this.#quartz.worldMs(Math.max(0, ms));
+    return this.#life.after(worldMs, 'timer', () => this.#wake());
+  }
+
+  /** Sleeps again if the clock was slowed down since, so that it is not due yet. */
+  #wake(): void {
+    const leftMs = this.#dueMs - this.#clock.monotonicMs();
+    if (leftMs > 0) this.#sleep = this.#sleepFor(leftMs);
+    else this.#run?.();
+  }
+}

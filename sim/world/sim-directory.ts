@@ -1,0 +1,226 @@
+// The data directory of a simulated machine, which survives crashes. Like the bytes of a file,
+// names have a durable and a live state: each file that was created, renamed or removed since the
+// last syncDirectory() may or may not survive a crash.
+//
+// Tests and sim/faults set disk faults here.
+
+import { assert } from '../../src/base/assert.ts';
+import type { SimFile } from './sim-file.ts';
+import type { SimLife } from './sim-life.ts';
+import type { SimRandom } from './sim-random.ts';
+
+export type NameChange =
+  | { readonly kind: 'create'; readonly name: string; readonly file: SimFile }
+  | { readonly kind: 'rename'; readonly from: string; readonly to: string; readonly file: SimFile }
+  | { readonly kind: 'remove'; readonly name: string };
+
+/** Mean times in milliseconds, exponentially distributed. */
+export interface DiskPace {
+  readonly readMs: number;
+  /** Share of reads that memory can answer without waiting. */
+  readonly memoryShare: number;
+  readonly appendMs: number;
+  readonly syncMs: number;
+}
+
+/** A local SSD. */
+export const SSD: DiskPace = { readMs: 0.1, memoryShare: 0.5, appendMs: 0.02, syncMs: 0.3 };
+
+/** More than any simulated run writes. */
+const PLENTY_BYTES = 1024 ** 4;
+
+/** Stands for any file in the names of faults. */
+export const ANY_FILE = '*';
+/** Stands for the names of the files. */
+export const THE_DIRECTORY = '.';
+
+export class SimDirectory {
+  readonly #random: SimRandom;
+  #durable = new Map<string, SimFile>();
+  #live = new Map<string, SimFile>();
+  #changes: NameChange[] = [];
+  readonly #failingSyncs = new Set<string>();
+  readonly #failingReads = new Set<string>();
+  #capacityBytes = PLENTY_BYTES;
+  #pace = SSD;
+  /** The life that holds the lock of the directory. */
+  lockedBy: SimLife | undefined;
+
+  constructor(random: SimRandom) {
+    this.#random = random;
+  }
+
+  get pace(): DiskPace {
+    return this.#pace;
+  }
+
+  setPace(pace: Partial<DiskPace>): void {
+    this.#pace = { ...this.#pace, ...pace };
+  }
+
+  names(): string[] {
+    return [...this.#live.keys()].sort();
+  }
+
+  find(name: string): SimFile | undefined {
+    return this.#live.get(name);
+  }
+
+  /** The bytes of a file as a reader sees them; undefined if there is no such file. */
+  bytesOf(name: string): Buffer | undefined {
+    const file = this.#live.get(name);
+    return file?.read(0, file.length);
+  }
+
+  change(change: NameChange): void {
+    this.#changes.push(change);
+    apply(change, this.#live);
+  }
+
+  /** The changes that a syncDirectory() makes durable if it begins now. */
+  changes(): readonly NameChange[] {
+    return [...this.#changes];
+  }
+
+  harden(changes: readonly NameChange[]): void {
+    const hardened = new Set(changes.filter((change) => this.#changes.includes(change)));
+    for (const change of hardened) apply(change, this.#durable);
+    this.#changes = this.#changes.filter((change) => !hardened.has(change));
+  }
+
+  /** The power is cut. */
+  crash(): void {
+    for (const change of this.#changes) {
+      if (this.#random.chance(0.5)) apply(change, this.#durable);
+    }
+    this.#changes = [];
+    for (const file of new Set(this.#durable.values())) file.crash(this.#random);
+    this.#live = new Map(this.#durable);
+    this.lockedBy = undefined;
+    this.#failingSyncs.clear();
+    this.#failingReads.clear();
+  }
+
+  /** Replaces the disk by an empty one. */
+  wipe(): void {
+    this.#durable.clear();
+    this.#live.clear();
+    this.#changes = [];
+  }
+
+  /** A copy of all durable bytes, without rot. After restore() the node goes back in time. */
+  backup(): ReadonlyMap<string, SimFile> {
+    return cloneAll(this.#durable);
+  }
+
+  restore(backup: ReadonlyMap<string, SimFile>): void {
+    this.#durable = cloneAll(backup);
+    this.#live = new Map(this.#durable);
+    this.#changes = [];
+  }
+
+  /**
+   * The next sync of the file fails once, and the bytes that it should have made durable are lost
+   * at the next crash.
+   */
+  failNextSync(name = ANY_FILE): void {
+    this.#failingSyncs.add(name);
+  }
+
+  /** The next read of the file fails once. */
+  failNextRead(name = ANY_FILE): void {
+    this.#failingReads.add(name);
+  }
+
+  /** Removes pending faults and the capacity limit. */
+  clearFaults(): void {
+    this.#failingSyncs.clear();
+    this.#failingReads.clear();
+    this.setCapacity(undefined);
+  }
+
+  takeSyncFault(name: string): boolean {
+    return this.#failingSyncs.delete(name) || this.#failingSyncs.delete(ANY_FILE);
+  }
+
+  /** Whether the sync of the names fails. Their changes may survive a crash even so, or not. */
+  takeDirectoryFault(): boolean {
+    return this.#failingSyncs.delete(THE_DIRECTORY);
+  }
+
+  takeReadFault(name: string): boolean {
+    return this.#failingReads.delete(name) || this.#failingReads.delete(ANY_FILE);
+  }
+
+  drawIsInMemory(): boolean {
+    return this.#random.chance(this.#pace.memoryShare);
+  }
+
+  get capacityBytes(): number {
+    return this.#capacityBytes;
+  }
+
+  /** Limits the total size of all files; undefined for a practically unlimited disk. */
+  setCapacity(bytes: number | undefined): void {
+    this.#capacityBytes = bytes ?? PLENTY_BYTES;
+  }
+
+  usedBytes(): number {
+    let used = 0;
+    for (const file of this.#live.values()) used += file.length;
+    return used;
+  }
+
+  freeBytes(): number {
+    return Math.max(0, this.#capacityBytes - this.usedBytes());
+  }
+
+  sizeOf(name: string): number {
+    return this.#live.get(name)?.length ?? 0;
+  }
+
+  /** Files that are not empty and survive a crash, in the order of their names. */
+  durableFiles(): [name: string, file: SimFile][] {
+    const files = [...this.#durable].filter(([name, file]) => {
+      return this.#live.get(name) === file && file.durableLength > 0;
+    });
+    return files.sort(([one], [other]) => (one < other ? -1 : 1));
+  }
+
+  /** Names of files that have flipped bits, or may have them after a crash. */
+  rottenNames(): string[] {
+    const files = [...this.#live, ...this.#durable];
+    return [...new Set(files.filter(([, file]) => file.isRotten).map(([name]) => name))];
+  }
+
+  /** Flips one bit of a durable byte silently. */
+  rot(name: string, offset: number, bit = 0): void {
+    const file = this.#live.get(name);
+    assert(file !== undefined, `there is a file ${name} to rot`);
+    file.rot(offset, bit);
+  }
+
+  /** Draws the duration of an operation with this mean. */
+  drawMs(meanMs: number): number {
+    return this.#random.exponential(meanMs);
+  }
+
+  /** Draws how much of an append still fits when the disk is full. */
+  drawShortWrite(): number {
+    const free = this.freeBytes();
+    return free === 0 ? 0 : this.#random.between(0, free);
+  }
+}
+
+function apply(change: NameChange, names: Map<string, SimFile>): void {
+  if (change.kind === 'create') names.set(change.name, change.file);
+  if (change.kind === 'remove') names.delete(change.name);
+  if (change.kind === 'rename') {
+    names.delete(change.from);
+    names.set(change.to, change.file);
+  }
+}
+
+function cloneAll(files: ReadonlyMap<string, SimFile>): Map<string, SimFile> {
+  return new Map(Array.from(files, ([name, file]) => [name, file.cloneDurable()]));
+}

@@ -1,0 +1,110 @@
+// An open address in a simulated world, through which a node sends and receives frames.
+
+import { assert } from '../../src/base/assert.ts';
+import type { Address } from '../../src/base/ids.ts';
+import {
+  type Endpoint,
+  FRAME_BYTES_MAX,
+  type Lane,
+  type Receiver,
+  type Sender,
+} from '../../src/host/host.ts';
+import { SimConnection } from './sim-connection.ts';
+import type { SimLife } from './sim-life.ts';
+
+const CLOSE_MS = 0.05;
+
+/** The network, as its endpoints use it. */
+export interface Carrier {
+  /** Sends a frame, whose memory the carrier owns from then on. */
+  transmit(from: SimEndpoint, to: Address, frame: Buffer, lane: Lane): void;
+  /** Whether the link from this node to `to` is cut. */
+  isCutOff(from: SimEndpoint, to: Address): boolean;
+  /** Removes a closed endpoint. */
+  drop(endpoint: SimEndpoint): void;
+}
+
+export class SimEndpoint implements Endpoint {
+  readonly address: Address;
+  readonly life: SimLife;
+  /** Peers that have a connection with this endpoint, and would notice its end. */
+  readonly spokenTo = new Set<Address>();
+  /** Peers for which a notice of loss is pending. */
+  readonly lossesDue = new Set<Address>();
+  readonly #receiver: Receiver;
+  readonly #carrier: Carrier;
+  readonly #connections: Readonly<Record<Lane, Map<Address, SimConnection>>> = {
+    data: new Map(),
+    gossip: new Map(),
+  };
+  #isClosed = false;
+
+  constructor(address: Address, receiver: Receiver, life: SimLife, carrier: Carrier) {
+    this.address = address;
+    this.#receiver = receiver;
+    this.life = life;
+    this.#carrier = carrier;
+  }
+
+  send(to: Address, frame: Uint8Array, lane: Lane = 'data'): void {
+    assert(frame.length <= FRAME_BYTES_MAX, `a frame of ${frame.length} bytes is too long`);
+    if (this.#isClosed || !this.life.isAlive) return;
+    this.#carrier.transmit(this, to, Buffer.from(frame), lane);
+  }
+
+  reconnect(peer: Address, lane: Lane, forMs: number): boolean {
+    const connection = this.#connections[lane].get(peer);
+    if (connection === undefined || this.life.nowMs - connection.openedMs < forMs) return false;
+    connection.giveUp();
+    this.#connections[lane].delete(peer);
+    return true;
+  }
+
+  /** The connection to `peer`; opened if there is none. */
+  connectionTo(peer: Address, lane: Lane): SimConnection {
+    const known = this.#connections[lane].get(peer);
+    if (known !== undefined) return known;
+    const connection = new SimConnection({
+      isCut: () => this.#carrier.isCutOff(this, peer),
+      after: (ms, label, run) => this.life.after(ms, label, run),
+    });
+    this.#connections[lane].set(peer, connection);
+    return connection;
+  }
+
+  close(): Promise<void> {
+    if (!this.#isClosed && this.life.isAlive) {
+      this.#isClosed = true;
+      this.#carrier.drop(this);
+    }
+    return this.life.perform(CLOSE_MS, `closed ${this.address}`, () => undefined);
+  }
+
+  /**
+   * Passes a frame to the receiver in memory that is overwritten after the call, so that code that
+   * keeps a view of it fails.
+   */
+  hear(frame: Buffer, from: Sender): void {
+    if (this.#isClosed) return;
+    const view = Buffer.from(frame);
+    this.#receiver.onFrame(view, from);
+    view.fill(0xdb);
+  }
+
+  /** The other end of the connections to `peer` is gone, and all that is on its way there. */
+  reset(peer: Address): void {
+    for (const connections of Object.values(this.#connections)) {
+      const connection = connections.get(peer);
+      if (connection !== undefined) connection.isReset = true;
+    }
+  }
+
+  lose(peer: Address): void {
+    this.lossesDue.delete(peer);
+    for (const connections of Object.values(this.#connections)) {
+      connections.get(peer)?.giveUp();
+      connections.delete(peer);
+    }
+    if (!this.#isClosed) this.#receiver.onLost(peer);
+  }
+}

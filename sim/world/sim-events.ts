@@ -1,0 +1,172 @@
+// The event queue of a simulated world, ordered by virtual time. Events of the same microsecond
+// occur in random order, because the real world promises none.
+//
+// After every event, all promise jobs run before the next event is taken. JavaScript fixes their
+// order, so the whole run is a function of the seed. A tick (process.nextTick) that a promise job
+// asks for comes when none is left, and costs no system call as a turn of the event loop does.
+//
+// Time is counted in whole microseconds, whose sums are exact.
+//
+// Invariant: #nowUs never decreases, and no event in the heap is earlier.
+
+import { assert } from '../../src/base/assert.ts';
+import { messageOf } from '../../src/base/errors.ts';
+import type { SimRandom } from './sim-random.ts';
+import type { SimTrace } from './sim-trace.ts';
+
+/** A real turn now and then lets the process hear its timers and signals. */
+const STEPS_PER_TURN = 1_000;
+
+export class SimEvent {
+  readonly atUs: number;
+  readonly tieBreak: number;
+  readonly sequence: number;
+  readonly label: string;
+  #run: (() => void) | undefined;
+
+  constructor(at: { us: number; tieBreak: number; sequence: number }, label: string) {
+    this.atUs = at.us;
+    this.tieBreak = at.tieBreak;
+    this.sequence = at.sequence;
+    this.label = label;
+  }
+
+  get isCancelled(): boolean {
+    return this.#run === undefined;
+  }
+
+  runs(run: () => void): this {
+    this.#run = run;
+    return this;
+  }
+
+  cancel(): void {
+    this.#run = undefined;
+  }
+
+  happen(): void {
+    const run = this.#run;
+    this.#run = undefined;
+    run?.();
+  }
+}
+
+export class SimEvents {
+  readonly #random: SimRandom;
+  readonly #trace: SimTrace;
+  readonly #heap: SimEvent[] = [];
+  #nowUs = 0;
+  #sequence = 0;
+  #steps = 0;
+
+  constructor(random: SimRandom, trace: SimTrace) {
+    this.#random = random;
+    this.#trace = trace;
+  }
+
+  get nowUs(): number {
+    return this.#nowUs;
+  }
+
+  get nowMs(): number {
+    return this.#nowUs / 1000;
+  }
+
+  /**
+   * Calls `run` after `delayMs` of virtual time, rounded up to whole microseconds, at least one.
+   */
+  after(delayMs: number, label: string, run: () => void): SimEvent {
+    assert(delayMs >= 0 && Number.isFinite(delayMs), 'a delay is finite and not negative');
+    const us = this.#nowUs + Math.max(1, Math.ceil(delayMs * 1000));
+    const at = { us, tieBreak: this.#random.u32(), sequence: this.#sequence++ };
+    const event = new SimEvent(at, label).runs(run);
+    push(this.#heap, event);
+    return event;
+  }
+
+  /** Writes text into the trace that is no event of its own, such as a crash or a log line. */
+  note(text: string): void {
+    this.#trace.note(this.#nowUs, text);
+  }
+
+  /**
+   * Runs the next event if it is due by `limitUs`; returns false if there is none. Errors of the
+   * event are thrown with its time and label.
+   */
+  async step(limitUs: number): Promise<boolean> {
+    const event = this.#takeNext(limitUs);
+    if (event === undefined) return false;
+    assert(event.atUs >= this.#nowUs, 'time never goes back');
+    this.#nowUs = event.atUs;
+    this.#trace.note(event.atUs, event.label);
+    try {
+      event.happen();
+    } catch (error) {
+      const where = `at ${this.nowMs} ms, in "${event.label}"`;
+      throw new Error(`${where}: ${messageOf(error)}`, { cause: error });
+    }
+    this.#steps += 1;
+    await (this.#steps % STEPS_PER_TURN === 0 ? turnOfEventLoop() : drainPromiseJobs());
+    return true;
+  }
+
+  /** Sets the time at the end of a run, when no event is due before it. */
+  skipTo(us: number): void {
+    this.#nowUs = Math.max(this.#nowUs, us);
+  }
+
+  #takeNext(limitUs: number): SimEvent | undefined {
+    for (;;) {
+      const first = this.#heap[0];
+      if (first === undefined || first.atUs > limitUs) return undefined;
+      popFirst(this.#heap);
+      if (!first.isCancelled) return first;
+    }
+  }
+}
+
+/** Resolves when no promise job is left to run. */
+async function drainPromiseJobs(): Promise<void> {
+  // Asked for outside of a promise job, the tick would come before them.
+  await undefined;
+  await new Promise((resolve) => process.nextTick(resolve));
+}
+
+/** The same, after the real event loop has had a turn. */
+export function turnOfEventLoop(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
+function isBefore(one: SimEvent, other: SimEvent): boolean {
+  if (one.atUs !== other.atUs) return one.atUs < other.atUs;
+  if (one.tieBreak !== other.tieBreak) return one.tieBreak < other.tieBreak;
+  return one.sequence < other.sequence;
+}
+
+function push(heap: SimEvent[], event: SimEvent): void {
+  let at = heap.length;
+  while (at > 0) {
+    const parent = (at - 1) >> 1;
+    if (!isBefore(event, heap[parent] as SimEvent)) break;
+    heap[at] = heap[parent] as SimEvent;
+    at = parent;
+  }
+  heap[at] = event;
+}
+
+function popFirst(heap: SimEvent[]): void {
+  const moved = heap.pop() as SimEvent;
+  if (heap.length === 0) return;
+  let at = 0;
+  for (;;) {
+    let child = at * 2 + 1;
+    if (child >= heap.length) break;
+    if (child + 1 < heap.length && isBefore(heap[child + 1] as SimEvent, heap[child] as SimEvent)) {
+      child += 1;
+    }
+    if (!isBefore(heap[child] as SimEvent, moved)) break;
+    heap[at] = heap[child] as SimEvent;
+    at = child;
+  }
+  heap[at] = moved;
+}

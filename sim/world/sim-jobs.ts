@@ -1,0 +1,78 @@
+// The background jobs of one life of a simulated node: the real code of each job, in this process,
+// on the simulated disk and in virtual time. They end with that life. Orders and results are
+// cloned, as between threads, so that tests notice what cannot be cloned.
+
+import { KvorumError } from '../../src/base/errors.ts';
+import type { Clock, Disk, Job, JobBody, Jobs } from '../../src/host/host.ts';
+import { JobPacer } from '../../src/host/job-pacer.ts';
+
+export type JobBodies = Readonly<Record<string, JobBody>>;
+
+export class SimJobs implements Jobs {
+  readonly #disk: Disk;
+  readonly #clock: Clock;
+  readonly #bodies: JobBodies;
+  /** By job name: resolves when the last job that was started is over. */
+  readonly #lastTurns = new Map<string, Promise<unknown>>();
+  readonly #open = new Set<{ pacer: JobPacer; reject(error: KvorumError): void }>();
+  #isClosed = false;
+
+  constructor(disk: Disk, clock: Clock, bodies: JobBodies) {
+    this.#disk = disk;
+    this.#clock = clock;
+    this.#bodies = bodies;
+  }
+
+  start(name: string, order: unknown): Job {
+    const body = this.#bodies[name] as JobBody;
+    const copy = structuredClone(order);
+    const pacer = new JobPacer(this.#clock);
+    const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+    const aborted = Promise.withResolvers<void>();
+    let isAborted = false;
+    if (this.#isClosed) reject(closed());
+    const job = { pacer, reject };
+    this.#open.add(job);
+    const run = async () => {
+      if (!this.#isClosed && !isAborted) {
+        const answered = body(this.#disk, copy, pacer).then(
+          (answer) => resolve(structuredClone(answer)),
+          reject,
+        );
+        // An aborted job may never end, so the next one does not wait for it.
+        await Promise.race([answered, aborted.promise]);
+      }
+      this.#open.delete(job);
+    };
+    const lastTurn = this.#lastTurns.get(name) ?? Promise.resolve();
+    this.#lastTurns.set(name, lastTurn.then(run));
+    return {
+      done: promise,
+      setPace: (bytesPerSecond) => pacer.setPace(bytesPerSecond),
+      cancel: () => pacer.cancel(),
+      abort: () => {
+        isAborted = true;
+        aborted.resolve();
+        reject(new KvorumError('JOB_FAILED', `the job "${name}" was ended`, 'Start it again.'));
+      },
+    };
+  }
+
+  /** Cancels all jobs and waits for them, because a promise cannot be stopped like a thread. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const { pacer, reject } of this.#open) {
+      reject(closed());
+      pacer.cancel();
+    }
+    await Promise.all(this.#lastTurns.values());
+  }
+}
+
+function closed(): KvorumError {
+  return new KvorumError(
+    'CLOSED',
+    'the background jobs of this node are closed',
+    'Start it again.',
+  );
+}

@@ -1,0 +1,91 @@
+// One life of a simulated node, from boot to crash. Every timer, frame and disk operation reaches
+// the node through this class, so that
+//
+// - nothing reaches it after a crash: callbacks do not run, and promises stay pending;
+// - everything waits while it is paused (as by SIGSTOP or a long garbage collection), and arrives
+//   in order when it resumes, although time has passed.
+
+import { KvorumError } from '../../src/base/errors.ts';
+import type { Timer } from '../../src/host/host.ts';
+import type { SimEvents } from './sim-events.ts';
+
+/** Distance of events that must stay in order: one microsecond, and one for rounding. */
+export const IN_LINE_MS = 0.002;
+
+const NEVER: Timer = { cancel() {} };
+
+export class SimLife {
+  readonly node: string;
+  readonly #events: SimEvents;
+  #isAlive = true;
+  /** Callbacks that wait while the node is paused; undefined if it is not. */
+  #held: (() => void)[] | undefined;
+
+  constructor(node: string, events: SimEvents) {
+    this.node = node;
+    this.#events = events;
+  }
+
+  get isAlive(): boolean {
+    return this.#isAlive;
+  }
+
+  get isPaused(): boolean {
+    return this.#held !== undefined;
+  }
+
+  get nowMs(): number {
+    return this.#events.nowMs;
+  }
+
+  /** Calls `run` after `delayMs` of the world's time, if this life has not ended by then. */
+  after(delayMs: number, label: string, run: () => void): Timer {
+    if (!this.#isAlive) return NEVER;
+    return this.#events.after(delayMs, `${this.node} ${label}`, () => this.deliver(run));
+  }
+
+  /**
+   * Calls `act` after `delayMs`. The promise settles with its result or error, or never if the life
+   * ends.
+   */
+  perform<T>(delayMs: number, label: string, act: () => T): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.after(delayMs, label, () => {
+        try {
+          resolve(act());
+        } catch (error) {
+          if (!(error instanceof KvorumError)) throw error;
+          reject(error);
+        }
+      });
+    });
+  }
+
+  /** Calls `run` now, or on resume() if the node is paused; never after the end of this life. */
+  deliver(run: () => void): void {
+    if (!this.#isAlive) return;
+    if (this.#held !== undefined) this.#held.push(run);
+    else run();
+  }
+
+  pause(): void {
+    if (!this.#isAlive || this.#held !== undefined) return;
+    this.#held = [];
+    this.#events.note(`${this.node} pauses`);
+  }
+
+  resume(): void {
+    const held = this.#held;
+    if (held === undefined) return;
+    this.#held = undefined;
+    this.#events.note(`${this.node} goes on`);
+    held.forEach((run, place) => {
+      this.after(place * IN_LINE_MS, 'goes on', run);
+    });
+  }
+
+  end(): void {
+    this.#isAlive = false;
+    this.#held = undefined;
+  }
+}

@@ -1,0 +1,242 @@
+// The network of a simulated world. The host part of an address is the name of its node: `n1:7000`.
+//
+// Each ordered pair of nodes has a link with its own quality: delay with a tail, loss, duplicates
+// and reordering. A link can also be cut, in one direction or both. All of this can change while
+// the world runs. A frame is lost, or late, if its link is cut when it is sent or when it arrives.
+//
+// If a peer has crashed or does not listen, the sender gets onLost() after a while, as after a
+// reset of the connection. A cut link is silent, like a pulled cable, and its connections stay
+// silent for a while after it is healed (sim-connection.ts). reset() breaks the connections of two
+// nodes that both live, as a firewall does that has forgotten them.
+
+import { crc32 } from '../../src/base/checksum.ts';
+import { KvorumError } from '../../src/base/errors.ts';
+import { type Address, joinAddress, splitAddress } from '../../src/base/ids.ts';
+import type { Endpoint, Lane, Network, Receiver } from '../../src/host/host.ts';
+import type { SimConnection } from './sim-connection.ts';
+import { type Carrier, SimEndpoint } from './sim-endpoint.ts';
+import type { SimEvents } from './sim-events.ts';
+import type { SimLife } from './sim-life.ts';
+import { type LinkQuality, QUIET_LINK, SimLink } from './sim-link.ts';
+import type { SimRandom } from './sim-random.ts';
+
+const FIRST_EPHEMERAL_PORT = 40_000;
+const BIND_MS = 0.05;
+
+export class SimNetwork implements Carrier {
+  readonly #events: SimEvents;
+  readonly #random: SimRandom;
+  readonly #endpoints = new Map<Address, SimEndpoint>();
+  readonly #links = new Map<string, SimLink>();
+  readonly #isolated = new Set<string>();
+  /** Called with every frame that is sent, even if it gets lost. */
+  onFrame: ((from: string, to: string, frame: Buffer) => void) | undefined;
+  #quality = QUIET_LINK;
+  #nextPort = FIRST_EPHEMERAL_PORT;
+
+  constructor(events: SimEvents, random: SimRandom) {
+    this.#events = events;
+    this.#random = random;
+  }
+
+  /** The network as one life of a node sees it. */
+  seenBy(life: SimLife): Network {
+    return {
+      open: (address, receiver, bind = address) =>
+        life.perform(BIND_MS, `listens on ${bind}`, () => {
+          checkOwn(life, address, bind);
+          return this.#bind(address, receiver, life);
+        }),
+    };
+  }
+
+  /** Sets the quality of all links without a quality of their own. */
+  setQuality(quality: Partial<LinkQuality>): void {
+    this.#quality = { ...QUIET_LINK, ...quality };
+  }
+
+  /** Sets the quality of one link in one direction, where it differs from the general one. */
+  setLink(from: string, to: string, quality: Partial<LinkQuality>): void {
+    this.#link(from, to).own = quality;
+  }
+
+  /** Cuts the link from `from` to `to`; the other direction stays open. */
+  cut(from: string, to: string): void {
+    this.#link(from, to).isCut = true;
+    this.#events.note(`cut ${from}>${to}`);
+  }
+
+  heal(from: string, to: string): void {
+    this.#link(from, to).isCut = false;
+    this.#events.note(`heal ${from}>${to}`);
+  }
+
+  /** Cuts every link from one group to the other; the other direction stays open. */
+  cutAll(group: readonly string[], others: readonly string[]): void {
+    for (const from of group) for (const to of others) if (from !== to) this.cut(from, to);
+  }
+
+  /** Cuts every link between the two groups, both ways. */
+  partition(group: readonly string[], others: readonly string[]): void {
+    this.cutAll(group, others);
+    this.cutAll(others, group);
+  }
+
+  /** Cuts a node off from all others, even those that start later, until rejoin() or healAll(). */
+  isolate(node: string): void {
+    this.#isolated.add(node);
+    this.#events.note(`isolate ${node}`);
+  }
+
+  rejoin(node: string): void {
+    this.#isolated.delete(node);
+    this.#events.note(`rejoin ${node}`);
+  }
+
+  /** Heals every link, and gives every link the general quality again. */
+  healAll(): void {
+    for (const link of this.#links.values()) {
+      link.isCut = false;
+      link.own = {};
+    }
+    this.#isolated.clear();
+    this.#events.note('heal all');
+  }
+
+  /** Breaks the connections between two nodes. What is on its way is lost, and both notice. */
+  reset(one: string, other: string): void {
+    this.#events.note(`reset ${one}-${other}`);
+    for (const endpoint of this.#endpoints.values()) {
+      const far = { [one]: other, [other]: one }[endpoint.life.node];
+      for (const peer of far === undefined ? [] : endpoint.spokenTo) {
+        if (nodeOf(peer) !== far) continue;
+        endpoint.reset(peer);
+        endpoint.life.deliver(() => endpoint.lose(peer));
+      }
+    }
+  }
+
+  isCut(from: string, to: string): boolean {
+    if (from !== to && (this.#isolated.has(from) || this.#isolated.has(to))) return true;
+    return this.#link(from, to).isCut;
+  }
+
+  /** All addresses on which a node listens. */
+  listening(): Address[] {
+    return [...this.#endpoints.keys()];
+  }
+
+  /** A life has ended: closes its endpoints, and may notify their peers. */
+  crash(life: SimLife): void {
+    for (const endpoint of [...this.#endpoints.values()]) {
+      if (endpoint.life === life) this.drop(endpoint);
+    }
+  }
+
+  drop(gone: SimEndpoint): void {
+    this.#endpoints.delete(gone.address);
+    for (const endpoint of this.#endpoints.values()) {
+      if (!endpoint.spokenTo.delete(gone.address)) continue;
+      if (this.#quality.isLikeTcp) endpoint.reset(gone.address);
+      this.#noticeLoss(endpoint, gone.address);
+    }
+  }
+
+  isCutOff(from: SimEndpoint, to: Address): boolean {
+    return this.isCut(from.life.node, nodeOf(to));
+  }
+
+  transmit(from: SimEndpoint, to: Address, frame: Buffer, lane: Lane): void {
+    const [fromNode, toNode] = [from.life.node, nodeOf(to)];
+    this.onFrame?.(fromNode, toNode, frame);
+    const link = this.#link(fromNode, toNode);
+    const quality = this.#qualityOf(link);
+    const what = `${from.address}>${to} ${frame.length} ${crc32(frame)}`;
+    from.spokenTo.add(to);
+    const isLost = this.#random.chance(quality.lossChance);
+    const copies = this.#random.chance(quality.duplicateChance) ? 2 : 1;
+    const connection = from.connectionTo(to, lane);
+    const isCut = this.isCut(fromNode, toNode);
+    if (isCut) connection.stall();
+    if (isLost || (isCut && !(quality.isLikeTcp && connection.isStalled))) {
+      this.#events.note(`lost ${what}`);
+      return;
+    }
+    connection.carry(this.#events.nowMs, () => {
+      for (let copy = 0; copy < copies; copy++) {
+        const delayMs = link.drawDelayMs(quality, this.#events.nowMs, this.#random);
+        const arrive = () => this.#arrive(from, to, frame, connection);
+        this.#events.after(delayMs, `frame ${what}`, arrive);
+      }
+    });
+  }
+
+  #arrive(from: SimEndpoint, to: Address, frame: Buffer, connection: SimConnection): void {
+    // Whoever has the address by now does not know the connection.
+    if (connection.isReset) {
+      if (!connection.isGivenUp) this.#noticeLoss(from, to);
+      return;
+    }
+    if (this.isCutOff(from, to)) {
+      connection.stall();
+      const { isLikeTcp } = this.#qualityOf(this.#link(from.life.node, nodeOf(to)));
+      if (isLikeTcp) connection.carryAgain(() => this.#arrive(from, to, frame, connection));
+      return;
+    }
+    const endpoint = this.#endpoints.get(to);
+    const sender = { address: from.address, machine: from.life.node };
+    if (endpoint === undefined) this.#noticeLoss(from, to);
+    else endpoint.life.deliver(() => endpoint.hear(frame, sender));
+  }
+
+  #bind(address: Address, receiver: Receiver, life: SimLife): Endpoint {
+    const { host, port } = splitAddress(address);
+    const bound = joinAddress(host, port === 0 ? this.#nextPort++ : port);
+    if (this.#endpoints.has(bound)) {
+      const fix = 'Stop the process that uses the port, or choose another one.';
+      throw new KvorumError('PORT_IN_USE', `cannot listen on ${bound}: it is in use`, fix);
+    }
+    const endpoint = new SimEndpoint(bound, receiver, life, this);
+    this.#endpoints.set(bound, endpoint);
+    return endpoint;
+  }
+
+  /**
+   * Tells `endpoint` after a delay that it lost its connection to `peer`. Only one notice is
+   * pending at a time.
+   */
+  #noticeLoss(endpoint: SimEndpoint, peer: Address): void {
+    const [from, to] = [nodeOf(peer), endpoint.life.node];
+    const quality = this.#qualityOf(this.#link(from, to));
+    const isTold = this.#random.chance(quality.lossNoticeChance);
+    if (!isTold || this.isCut(from, to) || endpoint.lossesDue.has(peer)) return;
+    endpoint.lossesDue.add(peer);
+    const delayMs = quality.delayMsMin + this.#random.exponential(quality.delayMsMean);
+    endpoint.life.after(delayMs, `loses ${peer}`, () => endpoint.lose(peer));
+  }
+
+  #qualityOf(link: SimLink): LinkQuality {
+    return { ...this.#quality, ...link.own };
+  }
+
+  #link(from: string, to: string): SimLink {
+    const name = `${from}>${to}`;
+    let link = this.#links.get(name);
+    if (link === undefined) {
+      link = new SimLink();
+      this.#links.set(name, link);
+    }
+    return link;
+  }
+}
+
+/** A machine has one address, its name, and may bind to `0.0.0.0` too. */
+function checkOwn({ node }: SimLife, address: Address, bind: Address): void {
+  if (nodeOf(address) === node && [node, '0.0.0.0'].includes(nodeOf(bind))) return;
+  throw new KvorumError('BAD_OPTION', `${node} cannot listen on ${bind}`, `Use ${node}:port.`);
+}
+
+/** The host part of an address. Names of nodes have no brackets. */
+function nodeOf(address: Address): string {
+  return address.slice(0, address.lastIndexOf(':'));
+}

@@ -1,0 +1,188 @@
+// The directory of a backup. It may have several backups of one cluster, which share data files:
+//
+//   backup-0001.json …       a manifest for each backup: what it has, and the files that it needs
+//   slots-000001.kvslots …   data files (slot-file.ts)
+//
+// The manifest is written last, so an interrupted backup is none. Its finished data files serve the
+// next one. Of a slot that stands in several files of a manifest, the last counts.
+
+import { createHash } from 'node:crypto';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { KvorumError, messageOf } from '../../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { badOption } from '../../config/bad-option.ts';
+import type { Disk } from '../../host/host.ts';
+import type { Definitions } from '../../server/http/definition-routes.ts';
+import { libraryName } from '../../server/resp/scripts/library-name.ts';
+import type { ClusterKeyspace } from './cluster-copies.ts';
+import { damaged, type NamedFile, readIndex, type StoredPart, temporaryName } from './slot-file.ts';
+
+export interface Manifest {
+  readonly format: 1;
+  /** 1, 2, 3 … in the order of time. */
+  readonly number: number;
+  readonly clusterId: string;
+  /** Absent if the cluster had none; see backup-origin.ts. */
+  readonly clusterUuid?: string | undefined;
+  /** Release of Kvorum that wrote it. */
+  readonly release: string;
+  /** ISO 8601. Every write that was acknowledged before is in the backup. */
+  readonly begunAt: string;
+  readonly endedAt: string;
+  readonly keyspaces: readonly SavedKeyspace[];
+  /** In the order of their numbers. */
+  readonly files: readonly NamedFile[];
+  /** Absent, like their checksum, in the backups of release 967a4e78. */
+  readonly definitions?: SavedDefinitions;
+  readonly definitionsSha256?: string;
+}
+
+/** What a cluster holds besides keys. */
+export interface SavedDefinitions extends Definitions {
+  readonly keyspaces: readonly ClusterKeyspace[];
+}
+
+export interface SavedKeyspace {
+  readonly number: KeyspaceNumber;
+  readonly name: string;
+  readonly conflictRule: string;
+  /** With a live value. */
+  readonly keys: number;
+  /** Size of the copies. */
+  readonly bytes: number;
+}
+
+const FORMAT = 1;
+const MANIFEST = /^backup-(\d{4,})\.json$/;
+const DATA_FILE = /^slots-(\d{6,})\.kvslots$/;
+/** A lock, what an interrupted backup leaves behind, and what the root of a volume contains. */
+const OTHERS = /^lock\.|\.new$|^lost\+found$/;
+
+export function manifestName(number: number): string {
+  return `backup-${String(number).padStart(4, '0')}.json`;
+}
+
+export function dataFileName(number: number): string {
+  return `slots-${String(number).padStart(6, '0')}.kvslots`;
+}
+
+export function hashDefinitions(definitions: SavedDefinitions): string {
+  return createHash('sha256').update(JSON.stringify(definitions)).digest('hex');
+}
+
+/** The manifest for printing: definitions appear by name only, without password hashes. */
+export function withoutSecrets<Whole extends Manifest>({ definitions, ...manifest }: Whole) {
+  if (definitions === undefined) return manifest;
+  const users = definitions.users.map(({ name }) => name);
+  return { ...manifest, users, libraries: definitions.libraries.map(libraryName) };
+}
+
+export interface BackupDirectory {
+  /** The earliest first. */
+  readonly manifests: readonly Manifest[];
+  /** Names of all data files, in order, whether a manifest needs them or not. */
+  readonly dataFiles: readonly string[];
+  /** What an interrupted backup has left unfinished. */
+  readonly leftovers: readonly string[];
+}
+
+/**
+ * Rejects with BAD_OPTION if the directory is missing or is something else, with NEWER_FORMAT, and
+ * with CORRUPTION if a manifest cannot be read.
+ */
+export async function readBackups(directory: string): Promise<BackupDirectory> {
+  const names = await readdir(directory).catch((error) => {
+    throw badOption(`cannot read ${directory}: ${messageOf(error)}`, 'Name a directory.');
+  });
+  names.sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
+  const foreign = names.find(
+    (name) => ![MANIFEST, DATA_FILE, OTHERS].some((own) => own.test(name)),
+  );
+  if (foreign !== undefined) {
+    const fix = 'Name an empty directory, or one that has backups.';
+    throw badOption(`${directory} is no directory of backups: it has ${foreign}`, fix);
+  }
+  const manifests: Manifest[] = [];
+  for (const name of names.filter((each) => MANIFEST.test(each))) {
+    manifests.push(manifestIn(name, await readFile(join(directory, name), 'utf8')));
+  }
+  const dataFiles = names.filter((name) => DATA_FILE.test(name));
+  return { manifests, dataFiles, leftovers: names.filter((name) => name.endsWith('.new')) };
+}
+
+function manifestIn(name: string, text: string): Manifest {
+  let manifest: Manifest;
+  try {
+    manifest = JSON.parse(text);
+  } catch (error) {
+    throw damaged(name, messageOf(error));
+  }
+  if (typeof manifest?.format !== 'number') throw damaged(name, 'it is not a manifest');
+  if (manifest.format === FORMAT && Array.isArray(manifest.files)) return manifest;
+  const message = `${name} has format ${manifest.format}, and this release reads ${FORMAT}`;
+  throw new KvorumError('NEWER_FORMAT', message, 'Use the release that wrote it, or a later one.');
+}
+
+export async function writeManifest(disk: Disk, manifest: Manifest): Promise<void> {
+  const name = manifestName(manifest.number);
+  const file = await disk.create(temporaryName(name));
+  await file.append(Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`));
+  await file.sync();
+  await file.close();
+  await disk.rename(temporaryName(name), name);
+  await disk.syncDirectory();
+}
+
+/** The number in the name of a data file. */
+export function numberOf(dataFile: string): number {
+  return Number(DATA_FILE.exec(dataFile)?.[1] ?? 0);
+}
+
+/** The valid parts of each slot, by keyspace: those of the last file that has the slot. */
+export class SavedSlots {
+  readonly #slots = new Map<KeyspaceNumber, Map<Slot, StoredPart[]>>();
+
+  /** Rejects with CORRUPTION. */
+  static async read(directory: string, files: readonly string[]): Promise<SavedSlots> {
+    const saved = new SavedSlots();
+    for (const file of files) saved.add(await readIndex(directory, file));
+    return saved;
+  }
+
+  /** Adds the parts of one file, which replace those of earlier files. */
+  add(parts: readonly StoredPart[]): void {
+    for (const part of parts) {
+      const slots = this.of(part.keyspace);
+      const known = slots.get(part.slot);
+      if (known?.[0]?.file === part.file) known.push(part);
+      else slots.set(part.slot, [part]);
+    }
+  }
+
+  of(keyspace: KeyspaceNumber): Map<Slot, StoredPart[]> {
+    const slots = this.#slots.get(keyspace) ?? new Map<Slot, StoredPart[]>();
+    this.#slots.set(keyspace, slots);
+    return slots;
+  }
+
+  digestOf(keyspace: KeyspaceNumber, slot: Slot): bigint {
+    const parts = this.of(keyspace).get(slot) ?? [];
+    return parts.reduce((digest, part) => digest ^ part.digest, 0n);
+  }
+
+  /** Whether the file has a part that is valid. */
+  needs(file: string): boolean {
+    return [...this.#slots.values()].some((slots) => {
+      return slots.values().some((parts) => parts[0]?.file === file);
+    });
+  }
+
+  /** Nothing if the keyspace never had a key. */
+  summaryOf({ number, name, conflictRule }: ClusterKeyspace): SavedKeyspace[] {
+    const parts = [...this.of(number).values()].flat();
+    const keys = parts.reduce((sum, part) => sum + part.keys, 0);
+    const bytes = parts.reduce((sum, part) => sum + part.length, 0);
+    return parts.length === 0 ? [] : [{ number, name, conflictRule, keys, bytes }];
+  }
+}

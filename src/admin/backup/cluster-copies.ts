@@ -1,0 +1,212 @@
+// The routes for backups as the command line uses them. Any node answers, so a request that fails
+// goes to the next one: a node may be restarted, or lost, while a backup runs.
+
+import { Readable } from 'node:stream';
+import { buffer, json } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
+import { timeoutMsIn } from '../../config/node-setting.ts';
+import type { Keyspace, RestoreExtent } from '../../node/store.ts';
+import type {
+  DefinitionOutcomes,
+  Definitions,
+  ExistingPolicy,
+} from '../../server/http/definition-routes.ts';
+import { askNode, fetchJson, type HttpFlags, openAnswer } from '../http-request.ts';
+import { readDefinitionsByCommands } from './previous-release.ts';
+
+/** A keyspace as the HTTP API describes it. */
+export interface ClusterKeyspace extends Omit<Keyspace, 'merge'> {
+  readonly merge?: { readonly name: string; readonly limitMs: number } | undefined;
+}
+
+interface ClusterIdentity {
+  readonly clusterId: string;
+  /** Absent until all members have run a release that has it. */
+  readonly clusterUuid?: string | undefined;
+}
+
+export interface Digests {
+  /** 8 bytes for each slot. */
+  readonly digests: Buffer;
+  /** For a restore that begins here. */
+  readonly time: string;
+}
+
+export interface Page {
+  readonly parts: Buffer;
+  readonly next: string | undefined;
+}
+
+export interface RestoredKeys {
+  readonly written: number;
+  readonly deleted: number;
+  readonly left: number;
+  /** How many of the keys in `left` have expired. Absent if none has. */
+  readonly expired?: number;
+}
+
+/** A cluster that cannot answer for so long is given up. */
+const PATIENCE_MS = 60_000;
+const PAUSE_MS = 500;
+const DEFINITIONS = '/v1/definitions';
+
+/** After these errors another attempt may succeed. */
+const PASSING: readonly ErrorCode[] = [
+  'CLOSED',
+  'NO_ANSWER',
+  'NOT_ENOUGH_REPLICAS',
+  'OVERLOADED',
+  'UNREACHABLE',
+];
+
+export class ClusterCopies {
+  readonly clusterId: string;
+  readonly clusterUuid: string | undefined;
+  readonly #urls: readonly URL[];
+  readonly #timeoutMs: number;
+  /** Place of the node that is asked. */
+  #asked = 0;
+  /** Indexes of the URLs at which a node of this cluster has answered. */
+  readonly #verified = new Set([0]);
+
+  private constructor(identity: ClusterIdentity, urls: readonly URL[], timeoutMs: number) {
+    this.clusterId = identity.clusterId;
+    this.clusterUuid = identity.clusterUuid;
+    this.#urls = urls;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Rejects as fetchJson(). */
+  static async open(flags: HttpFlags): Promise<ClusterCopies> {
+    const status = (await fetchJson(flags, '/v1/status')) as ClusterIdentity & {
+      readonly members: readonly { readonly httpAddress: string }[];
+    };
+    const own = new URL(flags.url);
+    const others = status.members.map(({ httpAddress }) => {
+      const url = new URL(own);
+      url.host = httpAddress;
+      return url;
+    });
+    const urls = [own, ...others.filter(({ host }) => host !== own.host)];
+    return new ClusterCopies(status, urls, timeoutMsIn(flags.timeout));
+  }
+
+  async keyspaces(): Promise<readonly ClusterKeyspace[]> {
+    const answer = await this.#ask('GET', '/v1/keyspaces', async (stream) => json(stream));
+    return (answer as { readonly keyspaces: readonly ClusterKeyspace[] }).keyspaces;
+  }
+
+  async definitions(): Promise<Definitions> {
+    try {
+      return (await this.#ask('GET', DEFINITIONS, async (answer) => json(answer))) as Definitions;
+    } catch (error) {
+      // A node of release 967a4e78 does not have the route.
+      if (!hasCode(error, 'BAD_OPTION')) throw error;
+      return await readDefinitionsByCommands(this.#urls[this.#asked] as URL, this.#timeoutMs);
+    }
+  }
+
+  async restoreDefinitions(
+    definitions: Definitions,
+    existing: ExistingPolicy,
+  ): Promise<DefinitionOutcomes> {
+    const body = Buffer.from(JSON.stringify(definitions));
+    const path = `${DEFINITIONS}?${new URLSearchParams({ existing })}`;
+    return (await this.#ask(
+      'POST',
+      path,
+      async (answer) => json(answer),
+      body,
+    )) as DefinitionOutcomes;
+  }
+
+  digests(keyspace: string): Promise<Digests> {
+    return this.#ask('GET', `${pathOf(keyspace)}/digests`, async (answer) => {
+      const time = String(answer.headers['x-kvorum-time']);
+      return { digests: await buffer(answer), time };
+    });
+  }
+
+  /** `slots` is like `0-99,105`; `from` is `next` of the page before. */
+  copies(keyspace: string, slots: string, from?: string): Promise<Page> {
+    const query = new URLSearchParams({ slots, ...(from && { from }) });
+    return this.#ask('GET', `${pathOf(keyspace)}/copies?${query}`, async (answer) => {
+      const next = answer.headers['x-kvorum-next'];
+      return { parts: await buffer(answer), next: next === undefined ? undefined : String(next) };
+    });
+  }
+
+  /** Whether the keyspace has no key. */
+  async isEmpty(keyspace: string): Promise<boolean> {
+    let cursor: string | null = '';
+    while (cursor !== null) {
+      const query = new URLSearchParams({ count: '1', ...(cursor && { cursor }) });
+      const path = `${pathOf(keyspace)}/keys?${query}`;
+      const page = (await this.#ask('GET', path, async (answer) => json(answer))) as {
+        readonly keys: readonly unknown[];
+        readonly next: string | null;
+      };
+      if (page.keys.length > 0) return false;
+      cursor = page.next;
+    }
+    return true;
+  }
+
+  async restore(
+    keyspace: string,
+    how: { readonly extent: RestoreExtent; readonly time: string },
+    parts: Buffer,
+  ): Promise<RestoredKeys> {
+    const path = `${pathOf(keyspace)}/copies?${new URLSearchParams(how)}`;
+    const answer = await this.#ask('POST', path, async (stream) => json(stream), parts);
+    return answer as RestoredKeys;
+  }
+
+  /**
+   * Rejects with UNREACHABLE if a node of another cluster answers at the URL. Behind a tunnel, the
+   * address that a member has in its own network may lead anywhere.
+   */
+  async #verify(index: number): Promise<void> {
+    if (this.#verified.has(index)) return;
+    const url = new URL('/v1/status', this.#urls[index]);
+    const call = { url, method: 'GET', timeoutMs: this.#timeoutMs } as const;
+    const { clusterId, clusterUuid } = (await askNode(call)) as ClusterIdentity;
+    if (clusterId !== this.clusterId || clusterUuid !== (this.clusterUuid ?? clusterUuid)) {
+      const fix = 'Run the command where the addresses of the members lead to them.';
+      throw new KvorumError('UNREACHABLE', `${url.origin} belongs to another cluster`, fix);
+    }
+    this.#verified.add(index);
+  }
+
+  /** Asks one node after the other until one answers. */
+  async #ask<T>(
+    method: 'GET' | 'POST',
+    path: string,
+    read: (answer: Awaited<ReturnType<typeof openAnswer>>) => Promise<T>,
+    body?: Buffer,
+  ): Promise<T> {
+    const endMs = performance.now() + PATIENCE_MS;
+    for (;;) {
+      const asked = this.#asked;
+      const url = new URL(path, this.#urls[asked]);
+      const stream = body === undefined ? undefined : Readable.from([body]);
+      try {
+        await this.#verify(asked);
+        return await read(
+          await openAnswer({ url, method, timeoutMs: this.#timeoutMs, body: stream }),
+        );
+      } catch (error) {
+        const mayPass = !(error instanceof KvorumError) || PASSING.some((c) => hasCode(error, c));
+        if (!mayPass || performance.now() > endMs) throw error;
+        // Several requests may have failed together, and they go on to the same node.
+        if (this.#asked === asked) this.#asked = (asked + 1) % this.#urls.length;
+        await sleep(PAUSE_MS);
+      }
+    }
+  }
+}
+
+function pathOf(keyspace: string): string {
+  return `/v1/keyspaces/${encodeURIComponent(keyspace)}`;
+}

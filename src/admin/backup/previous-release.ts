@@ -1,0 +1,50 @@
+// Reads users and libraries from a node of release 967a4e78, which has no route for them, by Redis
+// commands over HTTP. A backup before an upgrade is then as complete as any other.
+
+import { DEFAULT_USER, OPEN_USER, rulesOf } from '../../access/user.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Definitions } from '../../server/http/definition-routes.ts';
+import { askNode } from '../http-request.ts';
+import { loginFrom, loginIn } from '../login.ts';
+
+const COMMANDS = [
+  ['ACL', 'LIST'],
+  ['FUNCTION', 'LIST', 'WITHCODE'],
+];
+
+/** The reply to a command, with each text in base64. */
+interface Answer<Result> {
+  readonly result?: Result;
+  readonly error?: string;
+}
+
+/** Rejects with NOT_PERMITTED if the node refuses a command, and as askNode(). */
+export async function readDefinitionsByCommands(
+  node: URL,
+  timeoutMs: number,
+): Promise<Definitions> {
+  const { user = DEFAULT_USER, password = 'none' } = loginIn(node) ?? loginFrom(process.env) ?? {};
+  const token = Buffer.from(`${user}:${password}`).toString('base64');
+  const headers = { authorization: `Bearer ${token}`, 'upstash-encoding': 'base64' };
+  const url = new URL('/redis/pipeline', node);
+  const answers = await askNode({ url, method: 'POST', timeoutMs, headers, body: COMMANDS });
+  const [acl, functions] = answers as [Answer<string[]>, Answer<string[][]>];
+  if (acl.result === undefined || functions.result === undefined) {
+    const message = `cannot read the users and functions: ${acl.error ?? functions.error}`;
+    const fix = 'Allow ACL LIST and FUNCTION LIST to this user, or update the node.';
+    throw new KvorumError('NOT_PERMITTED', message, fix);
+  }
+  const users = acl.result.map((line) => {
+    const [, name = '', ...rules] = decode(line).split(' ');
+    return { name, rules: rules.join(' ') };
+  });
+  return {
+    users: users.filter(({ name, rules }) => name !== DEFAULT_USER || rules !== rulesOf(OPEN_USER)),
+    // The code is the last field of a library.
+    libraries: functions.result.map((fields) => decode(fields.at(-1) ?? '')),
+  };
+}
+
+function decode(base64: string): string {
+  return Buffer.from(base64, 'base64').toString('latin1');
+}

@@ -1,0 +1,273 @@
+// One restore: checks the files of a backup, and sends what differs from the cluster to a node.
+//
+// The digests of slots tell what is alike: in the cluster of the backup that is most. The rest goes
+// in pages, as the backup got them, several at once.
+
+import { printable } from '../../base/byte-text.ts';
+import { ByteWriter } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { badOption } from '../../config/bad-option.ts';
+import { countValues, type RestoreExtent, readCopies, writePart } from '../../node/store.ts';
+import { Progress } from '../progress.ts';
+import {
+  hashDefinitions,
+  type Manifest,
+  manifestName,
+  type SavedKeyspace,
+  SavedSlots,
+} from './backup-directory.ts';
+import { hasSameUuid } from './backup-origin.ts';
+import type { ClusterCopies, ClusterKeyspace, RestoredKeys } from './cluster-copies.ts';
+import { checkFile, damaged, readParts, type StoredPart } from './slot-file.ts';
+
+export interface RestoreOrder {
+  readonly directory: string;
+  readonly manifest: Manifest;
+  readonly cluster: ClusterCopies;
+  /** Undefined: the keyspaces must be empty. */
+  readonly extent: RestoreExtent | undefined;
+  /** Name of the only keyspace to restore. */
+  readonly keyspace: string | undefined;
+  /** Whether a keyspace with the conflict rule `latest` may take only the newest of siblings. */
+  readonly mayDropSiblings: boolean;
+}
+
+export interface RestoredKeyspace extends RestoredKeys {
+  readonly name: string;
+  /** Absent if no sibling was dropped. */
+  readonly dropped?: DroppedSiblings;
+}
+
+/** The siblings for which a keyspace with the conflict rule `latest` has no room. */
+export interface DroppedSiblings {
+  readonly keys: number;
+  readonly values: number;
+  /** The first few of the keys, printable. */
+  readonly examples: readonly string[];
+}
+
+/** What one keyspace needs. */
+interface Plan {
+  readonly saved: SavedKeyspace;
+  readonly target: ClusterKeyspace;
+  readonly digests: Buffer;
+  readonly time: string;
+  readonly dropped: DroppedSiblings | undefined;
+}
+
+/** A piece of a data file, or slots that have to become empty. */
+type Piece = readonly [StoredPart, ...StoredPart[]] | { readonly emptySlots: readonly Slot[] };
+
+const PAGE_BYTES = 1024 * 1024;
+const EMPTY_SLOTS_MAX = 256;
+const PAGES_AT_ONCE = 4;
+const DIGEST_BYTES = 8;
+const EXAMPLES = 3;
+const EXAMPLE_BYTES_MAX = 80;
+
+/** Reads all files of the backup. Rejects with CORRUPTION, which names the first damaged one. */
+export async function checkFiles(directory: string, manifest: Manifest): Promise<void> {
+  const { files, definitions, definitionsSha256 } = manifest;
+  if ((definitions && hashDefinitions(definitions)) !== definitionsSha256) {
+    const why = 'its users, functions and keyspaces are not what the backup has written';
+    throw damaged(manifestName(manifest.number), why);
+  }
+  const progress = new Progress('check');
+  const total = files.reduce((sum, file) => sum + file.bytes, 0);
+  let bytes = 0;
+  try {
+    for (const file of files) {
+      await checkFile(directory, file, (count) => {
+        bytes += count;
+        progress.show({ share: bytes / total, bytes });
+      });
+    }
+  } finally {
+    progress.end();
+  }
+}
+
+/**
+ * Rejects before anything is written: with NO_SUCH_KEYSPACE, and with BAD_OPTION if a keyspace has
+ * keys or would lose siblings.
+ */
+export async function restore(order: RestoreOrder): Promise<RestoredKeyspace[]> {
+  const { directory, manifest } = order;
+  const saved = await SavedSlots.read(
+    directory,
+    manifest.files.map(({ name }) => name),
+  );
+  const plans = await plansFor(order, saved);
+  const pieces = plans.map((plan) => ({ plan, pieces: [...piecesFor(plan, saved, order)] }));
+  const total = pieces.reduce((sum, each) => sum + each.pieces.length, 0);
+  const done = { pieces: 0, keys: 0, bytes: 0 };
+  const results: RestoredKeyspace[] = [];
+  const progress = new Progress('restore');
+  try {
+    for (const { plan, pieces: own } of pieces) {
+      const sum = { written: 0, deleted: 0, left: 0 };
+      let expired = 0;
+      const sender = async () => {
+        for (let piece = own.shift(); piece !== undefined; piece = own.shift()) {
+          const { keys, ...sent } = await send(order, plan, piece);
+          sum.written += keys.written;
+          sum.deleted += keys.deleted;
+          sum.left += keys.left;
+          expired += keys.expired ?? 0;
+          done.pieces += 1;
+          done.bytes += sent.bytes;
+          done.keys += keys.written + keys.deleted + keys.left;
+          progress.show({ share: done.pieces / total, keys: done.keys, bytes: done.bytes });
+        }
+      };
+      await Promise.all(Array.from({ length: PAGES_AT_ONCE }, sender));
+      const { dropped } = plan;
+      const losses = { ...(expired > 0 && { expired }), ...(dropped && { dropped }) };
+      results.push({ name: plan.saved.name, ...sum, ...losses });
+    }
+  } finally {
+    progress.end();
+  }
+  return results;
+}
+
+async function plansFor(order: RestoreOrder, slots: SavedSlots): Promise<Plan[]> {
+  const { manifest, cluster, extent, keyspace } = order;
+  const targets = await cluster.keyspaces();
+  const chosen = manifest.keyspaces.filter(
+    ({ name }) => keyspace === undefined || name === keyspace,
+  );
+  if (chosen.length === 0 && keyspace !== undefined) {
+    const names = manifest.keyspaces.map(({ name }) => name).join(', ');
+    throw badOption(`the backup has no keyspace "${keyspace}"`, `It has: ${names}.`);
+  }
+  refuseMissing(manifest, chosen, targets);
+  const plans: Plan[] = [];
+  for (const saved of chosen) {
+    const target = targets.find(({ name }) => name === saved.name) as ClusterKeyspace;
+    const isNarrower = target.conflictRule === 'latest' && saved.conflictRule !== 'latest';
+    const dropped = isNarrower ? await countSiblings(order.directory, slots, saved) : undefined;
+    if (dropped !== undefined && !order.mayDropSiblings) throw wouldDrop(saved, dropped);
+    const { digests, time } = await cluster.digests(saved.name);
+    const isEmpty = digests.every((byte) => byte === 0) || (await isFree(cluster, saved, extent));
+    if (!isEmpty) {
+      const fix =
+        'Nothing was changed. Choose: --missing writes only keys that are not there, also after ' +
+        'an interrupted restore; --replace gives all keys the state that they had.';
+      throw badOption(`the keyspace "${saved.name}" has keys`, fix);
+    }
+    plans.push({ saved, target, digests, time, dropped });
+  }
+  return plans;
+}
+
+/** Throws NO_SUCH_KEYSPACE, naming all keyspaces with keys that the cluster lacks. */
+function refuseMissing(
+  { definitions }: Manifest,
+  chosen: readonly SavedKeyspace[],
+  targets: readonly ClusterKeyspace[],
+): void {
+  const missing = chosen.filter((saved) => !targets.some(({ name }) => name === saved.name));
+  if (missing.length === 0) return;
+  const names = missing.map(({ name, keys }) => `"${name}" (${keys} keys)`).join(', ');
+  const how =
+    definitions === undefined
+      ? 'Define it as in the cluster of the backup'
+      : 'Add what --print-keyspaces shows to the configuration of all nodes and restart them';
+  const fix = `Nothing was changed. ${how}, or restore others with --keyspace.`;
+  throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
+}
+
+/** Reads all copies of the keyspace. Undefined if no key has several values. */
+async function countSiblings(
+  directory: string,
+  slots: SavedSlots,
+  { number }: SavedKeyspace,
+): Promise<DroppedSiblings | undefined> {
+  const dropped = { keys: 0, values: 0, examples: [] as string[] };
+  const nowMs = Date.now();
+  for (const part of [...slots.of(number).values()].flat()) {
+    if (part.keys === 0) continue;
+    for (const copy of readCopies(number, await readParts(directory, [part]))) {
+      const surplus = countValues(copy, nowMs) - 1;
+      if (surplus <= 0) continue;
+      dropped.keys += 1;
+      dropped.values += surplus;
+      if (dropped.keys > EXAMPLES) continue;
+      dropped.examples.push(printable(copy.key.toString('latin1', 0, EXAMPLE_BYTES_MAX)));
+    }
+  }
+  return dropped.keys === 0 ? undefined : dropped;
+}
+
+export function describeDropped({ keys, values, examples }: DroppedSiblings): string {
+  const more = keys > examples.length ? ', …' : '';
+  return `${values} siblings of ${keys} keys (${examples.join(', ')}${more})`;
+}
+
+function wouldDrop({ name, conflictRule }: SavedKeyspace, dropped: DroppedSiblings): KvorumError {
+  const rules = `has the conflict rule latest, and had ${conflictRule}`;
+  const message = `the keyspace "${name}" ${rules}: it would lose ${describeDropped(dropped)}`;
+  const fix =
+    'Nothing was changed. Give the keyspace its former rule, or keep only the newest value of ' +
+    'each key with --drop-siblings.';
+  return badOption(message, fix);
+}
+
+async function isFree(
+  cluster: ClusterCopies,
+  { name }: SavedKeyspace,
+  extent: RestoreExtent | undefined,
+): Promise<boolean> {
+  return extent !== undefined || (await cluster.isEmpty(name));
+}
+
+/** What has to be sent: slots that are not alike, in pieces of the size of a page. */
+function* piecesFor(
+  { saved: { number }, digests }: Plan,
+  saved: SavedSlots,
+  { cluster, extent, manifest }: RestoreOrder,
+): Generator<Piece> {
+  // A digest covers keys and versions, not values, and two clusters may have the same versions.
+  const trustsDigests = hasSameUuid(manifest, cluster);
+  let parts: StoredPart[] = [];
+  let emptySlots: Slot[] = [];
+  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+    const there = digests.readBigUInt64BE(slot * DIGEST_BYTES);
+    if (there === saved.digestOf(number, slot) && (trustsDigests || there === 0n)) continue;
+    const own = saved.of(number).get(slot) ?? [];
+    if (own.length === 0 && extent === 'all') emptySlots.push(slot);
+    if (emptySlots.length === EMPTY_SLOTS_MAX) {
+      yield { emptySlots };
+      emptySlots = [];
+    }
+    for (const part of own) {
+      const [first, last] = [parts[0], parts.at(-1)];
+      const isNext = last?.file === part.file && last.offset + last.length === part.offset;
+      const isFull = first !== undefined && part.offset - first.offset >= PAGE_BYTES;
+      if (first !== undefined && (!isNext || isFull)) {
+        yield parts as [StoredPart, ...StoredPart[]];
+        parts = [];
+      }
+      parts.push(part);
+    }
+  }
+  if (parts.length > 0) yield parts as [StoredPart, ...StoredPart[]];
+  if (emptySlots.length > 0) yield { emptySlots };
+}
+
+async function send({ directory, cluster, extent }: RestoreOrder, plan: Plan, piece: Piece) {
+  const { target, time } = plan;
+  const bytes =
+    'emptySlots' in piece ? emptyParts(piece.emptySlots) : await readParts(directory, piece);
+  const how = { extent: extent ?? 'missing', time } as const;
+  return { keys: await cluster.restore(target.name, how, bytes), bytes: bytes.length };
+}
+
+function emptyParts(slots: readonly Slot[]): Buffer {
+  const w = new ByteWriter();
+  const nothing = { after: undefined, isLast: true, keys: 0, items: Buffer.alloc(0) };
+  for (const slot of slots) writePart(w, { slot, ...nothing, digest: { high: 0, low: 0 } });
+  return w.view();
+}

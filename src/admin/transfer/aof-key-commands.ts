@@ -1,0 +1,91 @@
+// Replays the commands of an append-only file that work on keys of any type, or on whole databases.
+
+import { typeOfDump, valueIn } from '../../rdb/dump.ts';
+import { stringValue } from './aof-string-commands.ts';
+import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
+import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
+import { findOtherType, STRING_TYPE } from './rdb-types.ts';
+import type { ReplayedKeys } from './replayed-keys.ts';
+
+const deleteAll: Handler = ({ words }, keys) => {
+  for (const key of words.slice(1)) keys.delete(key);
+};
+/** For commands with a condition, which held. */
+const deleteFirst: Handler = ({ key }, keys) => keys.delete(key);
+
+export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
+  del: deleteAll,
+  unlink: deleteAll,
+  getdel: deleteFirst,
+  delex: deleteFirst,
+  delifeq: deleteFirst,
+  expire: expiring('ex'),
+  pexpire: expiring('px'),
+  expireat: expiring('exat'),
+  pexpireat: expiring('pxat'),
+  persist({ key }, keys) {
+    const value = keys.get(key);
+    if (value !== undefined) keys.edited(key, { ...value, expiresAt: 0 });
+  },
+  rename: (command, keys) => move(keys, command.key, { key: command.bytes(2) }),
+  renamenx: (command, keys) => move(keys, command.key, { key: command.bytes(2) }),
+  move: (command, keys) => move(keys, command.key, { database: command.database(2) }),
+  copy(command, keys) {
+    const option = command.keywords(3).indexOf('db');
+    const database = option < 0 ? keys.database : command.database(3 + option + 1);
+    const value = keys.get(command.key);
+    if (value !== undefined) keys.set(command.bytes(2), value, database);
+  },
+  restore,
+  'restore-asking': restore,
+
+  select(command, keys) {
+    keys.database = command.database(1);
+  },
+  swapdb: (command, keys) => keys.swap(command.database(1), command.database(2)),
+  flushdb: (_, keys) => keys.flush(keys.database),
+  flushall: (_, keys) => keys.flush(),
+  // A node of a cluster drops slots that have moved away: Valkey 9, then Redis 8.4.
+  cluster(command, keys) {
+    if (command.keyword(1) === 'flushslot') keys.deleteSlots([command.count(2), command.count(2)]);
+    else if (command.keyword(1) !== 'syncslots') throw command.malformed();
+  },
+  trimslots(command, keys) {
+    for (let range = 0; range < command.count(2); range++) {
+      keys.deleteSlots([command.count(3 + 2 * range), command.count(4 + 2 * range)]);
+    }
+  },
+};
+
+/** NX, XX, GT and LT need no check: the condition held. */
+function expiring(unit: TimeUnit): Handler {
+  return (command, keys) => {
+    const expiresAt = command.expiry(2, unit);
+    const value = keys.get(command.key);
+    if (value !== undefined) keys.edited(command.key, { ...value, expiresAt });
+  };
+}
+
+function move(keys: ReplayedKeys, from: Buffer, to: { key?: Buffer; database?: string }): void {
+  const value = keys.get(from);
+  if (value === undefined) return;
+  keys.delete(from);
+  keys.set(to.key ?? from, value, to.database);
+}
+
+function restore(command: LoggedCommand, keys: ReplayedKeys): void {
+  const unit = command.keywords(4).includes('absttl') ? 'pxat' : 'px';
+  const expiresAt = command.count(2) === 0 ? 0 : command.expiry(2, unit);
+  const dump = command.bytes(3);
+  const header = typeOfDump(dump);
+  if (header === undefined) throw command.malformed();
+  if (header.type !== STRING_TYPE) {
+    const misfit = findOtherType(header.type, header.version)?.name ?? 'value of another type';
+    keys.set(command.key, { misfit, expiresAt });
+    return;
+  }
+  const value = valueIn(dump, VALUE_BYTES_MAX);
+  if (value === 'size') keys.set(command.key, { misfit: LONG_VALUE, expiresAt });
+  else if (typeof value === 'string') throw command.malformed();
+  else keys.set(command.key, stringValue(value, expiresAt));
+}

@@ -1,0 +1,184 @@
+// Reads a file, an append-only directory or standard input. The first bytes of a file decide how it
+// is read, not its name: as a file of Redis or as JSON, in both cases also compressed by gzip.
+
+import { fstatSync } from 'node:fs';
+import { type FileHandle, open } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { Readable } from 'node:stream';
+import { createGunzip } from 'node:zlib';
+import { KvorumError, messageOf } from '../../base/errors.ts';
+import { badOption } from '../../config/bad-option.ts';
+import { numberText } from '../progress.ts';
+import {
+  type AofDirectory,
+  cannotOpen,
+  findAofDirectory,
+  isNamedLikeAofPart,
+  listManifests,
+} from './aof-manifest.ts';
+import { AofReplay } from './aof-replay.ts';
+import { readJson } from './json-source.ts';
+import type { OpenInput } from './open-input.ts';
+import { isRedisFile, type RedisFileEnd, RedisFileReader } from './redis-file.ts';
+import type { SourceContent } from './source-content.ts';
+
+const PIECE_BYTES = 1024 * 1024;
+const HEAD_BYTES = 16;
+const FORMATS =
+  'Import reads JSON lines as kvorum export writes them, RDB files and append-only files.';
+
+/** Formats that people have at hand but that are not read, by their first bytes. */
+const FOREIGN: readonly (readonly [RegExp, string, string])[] = [
+  [/^file /, 'the manifest of an append-only directory', 'Name the directory.'],
+  [/^PK/, 'a zip archive', 'Unpack it first.'],
+  [/^\x28\xb5\x2f\xfd/, 'compressed by zstd', 'Unpack it first: zstd -d FILE.'],
+  [/^\xfd7zXZ/, 'compressed by xz', 'Unpack it first: xz -d FILE.'],
+  [/^BZh/, 'compressed by bzip2', 'Unpack it first: bunzip2 FILE.'],
+];
+
+/** `path` is `-` for standard input. Rejects with BAD_OPTION, NEWER_FORMAT or IO_ERROR. */
+export async function readFileSource(path: string, content: SourceContent): Promise<void> {
+  if (path === '-') {
+    const hasEndMark = await readSingleFile(process.stdin, 'standard input', content);
+    content.mayBeCutOff = !hasEndMark && !fstatSync(process.stdin.fd).isFile();
+    return;
+  }
+  const directory = await findAofDirectory(path);
+  if (directory !== undefined) return readAofDirectory(directory, content);
+  const file = await open(path).catch((error) => {
+    throw cannotOpen(path, error);
+  });
+  try {
+    const hasEndMark = await readSingleFile(streamOf(file), path, content);
+    content.mayBeCutOff = !hasEndMark && !(await file.stat()).isFile();
+  } finally {
+    await file.close();
+  }
+  const beside = join(dirname(path), 'appendonlydir');
+  if (path.endsWith('.rdb') && (await listManifests(beside)).length > 0) {
+    content.gap ??= `the append-only directory ${beside} may have later writes`;
+  }
+}
+
+/** Returns whether the content itself shows that it is whole, as an RDB file does. */
+async function readSingleFile(
+  stream: Readable,
+  name: string,
+  content: SourceContent,
+): Promise<boolean> {
+  content.name = name;
+  const input = await openInput(stream, name);
+  const [, what, fix] = FOREIGN.find(([pattern]) => pattern.test(input.head)) ?? [];
+  if (what !== undefined && fix !== undefined) throw badOption(`${name} is ${what}`, fix);
+  if (input.head === '') throw badOption(`${name} is empty`, FORMATS);
+  if (!isRedisFile(input.head)) {
+    await readJson(input, content);
+    return false;
+  }
+  const end = await readRedisFile(input, content, new AofReplay(content));
+  recordTruncation(name, end, content);
+  if (end.isBareBase || isNamedLikeAofPart(name)) {
+    content.gap = 'it is one file of an append-only directory, and no manifest beside it lists it';
+    const reason = 'the other files of the append-only directory (name it to read its whole log)';
+    content.omissions.add(reason, name);
+  }
+  return !end.hasCommands;
+}
+
+async function readAofDirectory(directory: AofDirectory, content: SourceContent): Promise<void> {
+  const { manifest, files: paths } = directory;
+  content.name = dirname(manifest);
+  content.notes.add(`Read all ${paths.length} files that ${manifest} lists.`);
+  const files: FileHandle[] = [];
+  try {
+    // All are opened first, because a running server deletes them when it rewrites its log.
+    for (const path of paths) {
+      const fix = 'Copy the whole directory again, while the server is not rewriting it.';
+      const file = await open(path).catch((error) => {
+        throw badOption(`cannot open ${path}, which ${manifest} lists`, fix, error);
+      });
+      files.push(file);
+    }
+    const replay = new AofReplay(content);
+    for (const [index, file] of files.entries()) {
+      const name = paths[index] as string;
+      const input = await openInput(streamOf(file), name);
+      const end = await readRedisFile(input, content, replay);
+      // An empty base of commands is an empty server, but an RDB file is never empty.
+      const isCutOff =
+        (end.truncatedBytes > 0 && index < files.length - 1) ||
+        (input.head === '' && name.endsWith('.rdb'));
+      if (isCutOff) throw badOption(`${name} has no end`, 'It was cut off: copy it again, whole.');
+      recordTruncation(name, end, content);
+    }
+  } finally {
+    await Promise.all(files.map((file) => file.close()));
+  }
+}
+
+async function readRedisFile(
+  { name, pieces }: OpenInput,
+  content: SourceContent,
+  replay: AofReplay,
+): Promise<RedisFileEnd> {
+  const reader = new RedisFileReader(name, content, replay);
+  for await (const piece of pieces) reader.push(piece);
+  return reader.end();
+}
+
+/** A crash of the server leaves such a tail, but so does an interrupted copy. */
+function recordTruncation(name: string, { truncatedBytes }: RedisFileEnd, content: SourceContent) {
+  if (truncatedBytes === 0) return;
+  content.truncatedTail = `the last ${numberText(truncatedBytes)} bytes of ${name}`;
+  content.gap ??= 'its log is truncated';
+}
+
+function streamOf(file: FileHandle): Readable {
+  return file.createReadStream({ highWaterMark: PIECE_BYTES, autoClose: false });
+}
+
+async function openInput(stream: Readable, name: string): Promise<OpenInput> {
+  const raw = await readHead(reportingErrors(stream, name), name);
+  return raw.head.startsWith('\x1f\x8b') ? readHead(gunzip(raw), name) : raw;
+}
+
+async function* reportingErrors(stream: Readable, name: string): AsyncGenerator<Buffer, void> {
+  try {
+    yield* stream;
+  } catch (error) {
+    throw new KvorumError('IO_ERROR', `cannot read ${name}`, 'Check the path.', error);
+  }
+}
+
+/** A pipe may deliver the first bytes one by one. */
+async function readHead(rest: AsyncGenerator<Buffer, void>, name: string): Promise<OpenInput> {
+  let first: Buffer = Buffer.alloc(0);
+  while (first.length < HEAD_BYTES) {
+    const { done, value } = await rest.next();
+    if (done) break;
+    first = Buffer.concat([first, value]);
+  }
+  async function* pieces(): AsyncGenerator<Buffer, void> {
+    try {
+      yield first;
+      yield* rest;
+    } finally {
+      await rest.return();
+    }
+  }
+  return { name, head: first.toString('latin1', 0, HEAD_BYTES), pieces: pieces() };
+}
+
+async function* gunzip({ name, pieces }: OpenInput): AsyncGenerator<Buffer, void> {
+  const unpacked = createGunzip({ chunkSize: PIECE_BYTES });
+  const packed = Readable.from(pieces);
+  packed.on('error', (error) => unpacked.destroy(error));
+  try {
+    yield* packed.pipe(unpacked);
+  } catch (error) {
+    const fix = 'Copy the file again, whole.';
+    throw badOption(`${name} cannot be unpacked: ${messageOf(error)}`, fix, error);
+  } finally {
+    packed.destroy();
+  }
+}

@@ -1,0 +1,121 @@
+// Decides, before the first write, where each key of a source goes and which keys are left out.
+
+import { hasCode, KvorumError } from '../../base/errors.ts';
+import { badOption } from '../../config/bad-option.ts';
+import { numberText } from '../progress.ts';
+import type { ListedKeyspace } from './cluster-reader.ts';
+import { type Found, hasExpired, isMisfit, KEY_BYTES_MAX, LONG_KEY } from './entry.ts';
+import type { ImportTarget } from './import-target.ts';
+import { excerpt, Omissions } from './omissions.ts';
+import type { SourceContent } from './source-content.ts';
+
+export interface PlanOptions {
+  /** The keyspace that gets all keys; undefined if each goes to the keyspace that it names. */
+  readonly keyspace: string | undefined;
+  /** Whether the keyspaces of the target will be compared with the source. */
+  readonly compares: boolean;
+}
+
+export class ImportPlan {
+  /** For each keyspace of the target, the keyspaces of the source that go there. */
+  readonly sources = new Map<string, string[]>();
+  /** The keyspaces of the target; undefined if they are not needed, or cannot be listed. */
+  targetKeyspaces: readonly ListedKeyspace[] | undefined;
+  /** The number of keys that can be imported, by the keyspace of the source. */
+  readonly counts = new Map<string, number>();
+  /** The keys that cannot be imported. */
+  readonly misfits = new Omissions();
+  /** The keyspace of the target for each keyspace of the source that has one. */
+  readonly #destinations = new Map<string, string>();
+  #lacksKeyspace = false;
+
+  /** Opens the keyspaces of the target. Rejects with BAD_OPTION, or if it is unreachable. */
+  static async make(
+    content: SourceContent,
+    target: ImportTarget,
+    options: PlanOptions,
+  ): Promise<ImportPlan> {
+    const plan = new ImportPlan();
+    await plan.#route(content, target, options);
+    plan.#refuseCollisions(content);
+    const nowMs = Date.now();
+    for (const found of content.keys.all({ hasValues: false })) {
+      const { keyspace, key } = found;
+      const reason = plan.reasonToSkip(found);
+      if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
+      else if (!isGone(found, nowMs)) plan.misfits.add(reason, key);
+    }
+    return plan;
+  }
+
+  get importable(): number {
+    return [...this.counts.values()].reduce((sum, count) => sum + count, 0);
+  }
+
+  destinationOf(keyspace: string): string | undefined {
+    return this.#destinations.get(keyspace);
+  }
+
+  /** Returns undefined for a key that can be imported. */
+  reasonToSkip(found: Found): string | undefined {
+    if (isMisfit(found)) return `${found.misfit}${found.size?.[0] === 0 ? ', possibly empty' : ''}`;
+    if (found.key.length > KEY_BYTES_MAX) return LONG_KEY;
+    if (this.#destinations.has(found.keyspace)) return undefined;
+    return `key for keyspace ${found.keyspace}, which does not exist`;
+  }
+
+  /** Throws unless everything in the source can be imported. */
+  refuseOmissions({ name, omissions }: SourceContent): void {
+    const lines = [...this.misfits.lines(), ...omissions.lines()];
+    if (lines.length === 0) return;
+    const others = `takes the other ${numberText(this.importable)}`;
+    const define = this.#lacksKeyspace ? ' Or define the keyspace, or choose one: --keyspace.' : '';
+    const fix = `Nothing was written. --skip-unsupported leaves them out and ${others}.${define}`;
+    const code = this.#lacksKeyspace ? 'NO_SUCH_KEYSPACE' : 'BAD_OPTION';
+    throw new KvorumError(code, `${name} has what Kvorum cannot hold: ${lines.join(', ')}`, fix);
+  }
+
+  async #route(content: SourceContent, target: ImportTarget, options: PlanOptions): Promise<void> {
+    const { keyspace: chosen, compares } = options;
+    const named = content.database === undefined ? content.keys.keyspaces() : [content.database];
+    if (chosen !== undefined) await target.open(chosen);
+    for (const keyspace of named) {
+      try {
+        await target.open(chosen ?? keyspace);
+        this.#destinations.set(keyspace, chosen ?? keyspace);
+      } catch (error) {
+        if (!hasCode(error, 'NO_SUCH_KEYSPACE')) throw error;
+        this.#lacksKeyspace = true;
+      }
+    }
+    if (chosen === undefined && this.#destinations.size === 0) await target.open('0');
+    // A keyspace has a name and a number, and a JSON file may use both.
+    const mayHaveAliases = named.length > 1 && named.some((keyspace) => !/^\d+$/.test(keyspace));
+    if (compares || mayHaveAliases) this.targetKeyspaces = await target.listKeyspaces();
+    const nameOf = (given: string) => {
+      const isIt = ({ name, number }: ListedKeyspace) => given === name || given === String(number);
+      return this.targetKeyspaces?.find(isIt)?.name ?? given;
+    };
+    if (chosen !== undefined) this.sources.set(nameOf(chosen), []);
+    for (const [keyspace, destination] of this.#destinations) {
+      const name = nameOf(destination);
+      this.sources.set(name, [...(this.sources.get(name) ?? []), keyspace]);
+    }
+  }
+
+  #refuseCollisions(content: SourceContent): void {
+    for (const [name, sources] of this.sources) {
+      const key = sources.length > 1 ? content.keys.findSharedKey(sources, Date.now()) : undefined;
+      if (key === undefined) continue;
+      const holders = sources.filter((keyspace) => content.keys.peek(keyspace, key));
+      const what = `the key ${excerpt(key)} is in the keyspaces ${holders.join(' and ')}`;
+      const fix = 'Nothing was written. Give each its own keyspace, or remove one of the keys.';
+      throw badOption(`${what} of ${content.name}, which all go to keyspace ${name}`, fix);
+    }
+  }
+}
+
+/** Whether the key has expired, so that the source does not have it any more. */
+export function isGone(found: Found, nowMs: number): boolean {
+  return (isMisfit(found) ? [found] : found.values).every((each) => hasExpired(each, nowMs));
+}

@@ -1,0 +1,135 @@
+// Cuts a stream of JSON into its outermost objects. Whatever stands between them may be line ends
+// of any kind, commas and the brackets of an array, so that files with one object in a line, with
+// one array, and with objects over several lines are all the same.
+//
+// It bounds the size, the depth and the number of values of an object before JSON.parse sees it.
+
+import { badOption } from '../../config/bad-option.ts';
+import { excerpt } from './omissions.ts';
+
+export interface CutObject {
+  readonly json: Buffer;
+  /** The line in which it begins; the first is 1. */
+  readonly line: number;
+  /** The number of fields at all depths, as written. JSON.parse drops those that repeat a name. */
+  readonly fields: number;
+}
+
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
+const COLON = 0x3a;
+const COMMA = 0x2c;
+const LF = 0x0a;
+const CR = 0x0d;
+const [OPENING, CLOSING] = [0x7b, 0x7d];
+const [ARRAY, ARRAY_END] = [0x5b, 0x5d];
+const BETWEEN = new Set(Buffer.from(' \t\r\n,'));
+/** The largest entry has 20 MiB of siblings, of which JSON may write each byte with six. */
+const OBJECT_BYTES_MAX = 128 * 1024 * 1024;
+/** An entry is four levels deep. Below this limit the message can say which field is wrong. */
+const DEPTH_MAX = 32;
+/** Enough for a hundred thousand siblings. */
+const COMMAS_MAX = 200_000;
+
+export class JsonCutter {
+  readonly #name: string;
+  /** The bytes of the current object that came in earlier pieces. */
+  #parts: Buffer[] = [];
+  #partsBytes = 0;
+  #startLine = 1;
+  /** 0 between objects. */
+  #depth = 0;
+  #fields = 0;
+  #commas = 0;
+  #isInText = false;
+  #isEscaped = false;
+  #isInArray = false;
+  #line = 1;
+  #isAfterCr = false;
+
+  /** `name` is the name of the file. */
+  constructor(name: string) {
+    this.#name = name;
+  }
+
+  /** Returns the objects that end in `piece`. Throws BAD_OPTION. */
+  cut(piece: Buffer): CutObject[] {
+    const found: CutObject[] = [];
+    let start = 0;
+    for (let at = 0; at < piece.length; at++) {
+      const byte = piece[at] as number;
+      if (byte === LF || byte === CR) this.#endLine(byte);
+      else this.#isAfterCr = false;
+      if (this.#isInText) {
+        this.#isInText = this.#isEscaped || byte !== QUOTE;
+        this.#isEscaped = !this.#isEscaped && byte === BACKSLASH;
+      } else if (this.#depth === 0) {
+        this.#readBetweenObjects(piece, at);
+        start = at;
+      } else if (this.#readStructure(byte)) found.push(this.#finish(piece.subarray(start, at + 1)));
+    }
+    if (this.#depth > 0) this.#keep(piece.subarray(start));
+    return found;
+  }
+
+  /** Throws BAD_OPTION if the input has ended too early. */
+  end(): void {
+    const fix = 'The file was cut off: copy it again, whole.';
+    if (this.#depth > 0) throw this.#wrong(this.#startLine, 'the last entry has no end', fix);
+    if (this.#isInArray) throw this.#wrong(this.#line, 'the closing ] is missing', fix);
+  }
+
+  /** Returns whether the byte ends the object. */
+  #readStructure(byte: number): boolean {
+    if (byte === QUOTE) this.#isInText = true;
+    else if (byte === COLON) this.#fields += 1;
+    else if (byte === COMMA && ++this.#commas > COMMAS_MAX) {
+      throw this.#wrong(this.#startLine, `an entry has more than ${COMMAS_MAX} values`);
+    } else if ((byte === OPENING || byte === ARRAY) && ++this.#depth > DEPTH_MAX) {
+      const what = `an entry has no end, or is more than ${DEPTH_MAX} levels deep`;
+      throw this.#wrong(this.#startLine, what);
+    } else if (byte === CLOSING || byte === ARRAY_END) this.#depth -= 1;
+    return this.#depth === 0;
+  }
+
+  #keep(part: Buffer): void {
+    this.#parts.push(part);
+    this.#partsBytes += part.length;
+    if (this.#partsBytes <= OBJECT_BYTES_MAX) return;
+    throw this.#wrong(this.#startLine, 'an entry has no end within 128 MiB');
+  }
+
+  #finish(last: Buffer): CutObject {
+    const json = this.#parts.length === 0 ? last : Buffer.concat([...this.#parts, last]);
+    this.#parts = [];
+    this.#partsBytes = 0;
+    return { json, line: this.#startLine, fields: this.#fields };
+  }
+
+  #readBetweenObjects(piece: Buffer, at: number): void {
+    const byte = piece[at] as number;
+    if (byte === OPENING) {
+      this.#startLine = this.#line;
+      this.#depth = 1;
+      this.#fields = 0;
+      this.#commas = 0;
+    } else if (byte === ARRAY && !this.#isInArray) this.#isInArray = true;
+    else if (byte === ARRAY_END && this.#isInArray) this.#isInArray = false;
+    else if (!BETWEEN.has(byte)) {
+      const [rest = ''] = piece.toString('latin1', at, at + 80).split(/[\r\n]/, 1);
+      const shown = excerpt(Buffer.from(rest, 'latin1'));
+      throw this.#wrong(this.#line, `an entry begins with {, and not with ${shown}`);
+    }
+  }
+
+  #endLine(byte: number): void {
+    if (this.#isInText) throw this.#wrong(this.#line, 'a text in quotes has no end in its line');
+    if (byte === CR || !this.#isAfterCr) this.#line += 1;
+    this.#isAfterCr = byte === CR;
+  }
+
+  #wrong(line: number, what: string, fix?: string): Error {
+    const usual = 'Write a line like {"key":"greeting","value":"hello"} for each key.';
+    return badOption(`${this.#name}:${line}: ${what}`, fix ?? usual);
+  }
+}

@@ -1,0 +1,138 @@
+// Entries as JSON, one in a line, as docs/moving.md describes them:
+//
+//   {"keyspace":"default","key":"greeting","value":"hello","expiresAt":1798041622117}
+//   {"keyspace":"siblings","key":{"base64":"/wA="},"value":"new","siblings":[{"value":"old"}]}
+//
+// Nothing is guessed and nothing ignored: an unknown field could be an expiry by another name.
+
+import { isUtf8 } from 'node:buffer';
+import { escapeControls } from '../../base/byte-text.ts';
+import { messageOf } from '../../base/errors.ts';
+import { badOption } from '../../config/bad-option.ts';
+import { type Entry, type Found, LONG_VALUE, type MovedValue, VALUE_BYTES_MAX } from './entry.ts';
+import type { CutObject } from './json-cutter.ts';
+import { formatExpiry, parseExpiry } from './json-times.ts';
+import { excerpt } from './omissions.ts';
+
+/** Ends an export to a pipe that has failed, so that its reader does not take it for complete. */
+export const INCOMPLETE_LINE = '{"error":"this export is incomplete"}\n';
+
+type Text = string | { readonly base64: string };
+
+/** The line of an entry, with its line end. */
+export function lineOf({ keyspace, key, values }: Entry): string {
+  const [newest, ...siblings] = values.map(({ value, expiresAt }) => {
+    return {
+      value: textOf(value),
+      ...(expiresAt === 0 ? {} : { expiresAt: formatExpiry(expiresAt) }),
+    };
+  });
+  const others = siblings.length === 0 ? {} : { siblings };
+  return `${JSON.stringify({ keyspace, key: textOf(key), ...newest, ...others })}\n`;
+}
+
+/** Bytes as JSON: text, or base64 where they are none. */
+export function textOf(bytes: Buffer): Text {
+  return isUtf8(bytes) ? bytes.toString('utf8') : { base64: bytes.toString('base64') };
+}
+
+const FIELDS = ['keyspace', 'key', 'value', 'expiresAt', 'siblings'];
+const SIBLING_FIELDS = ['value', 'expiresAt'];
+const KEYSPACE_NAME = /^[^\p{Cc}]{1,255}$/u;
+
+/** `where` is `file:line`, for messages. Throws BAD_OPTION. */
+export function entryIn({ json, fields: written }: CutObject, where: string): Found {
+  if (json.equals(INCOMPLETE)) {
+    throw wrong(where, 'the export that wrote this has failed', 'Repeat the export.');
+  }
+  const fields = fieldsIn(parsed(json, where), FIELDS, where);
+  if (countFields(fields) !== written) throw wrong(where, 'the entry has the same field twice');
+  const { keyspace: given = '0', siblings = [] } = fields;
+  const keyspace = typeof given === 'number' ? String(given) : given;
+  if (typeof keyspace !== 'string' || !KEYSPACE_NAME.test(keyspace)) {
+    throw wrong(where, '"keyspace" is neither a name nor a number');
+  }
+  if (fields.key === undefined) throw wrong(where, 'the entry has no "key"');
+  const key = bytesIn(fields.key, `${where}: "key"`);
+  if (!Array.isArray(siblings)) throw wrong(where, '"siblings" is not a list');
+  const others = siblings.map((each) => valueIn(fieldsIn(each, SIBLING_FIELDS, where), where));
+  const newest = valueIn(fields, where);
+  const values = [newest, ...others];
+  if (values.some(({ value }) => value.length > VALUE_BYTES_MAX)) {
+    return { keyspace, key, misfit: LONG_VALUE, expiresAt: newest.expiresAt };
+  }
+  return { keyspace, key, values };
+}
+
+const INCOMPLETE = Buffer.from(INCOMPLETE_LINE.trimEnd());
+
+/** The cutter has bounded the depth. */
+function countFields(json: unknown): number {
+  if (typeof json !== 'object' || json === null) return 0;
+  const values: unknown[] = Object.values(json);
+  const own = Array.isArray(json) ? 0 : values.length;
+  return values.reduce<number>((sum, value) => sum + countFields(value), own);
+}
+
+function show(json: unknown): string {
+  return excerpt(Buffer.from(JSON.stringify(json)));
+}
+
+function parsed(json: Buffer, where: string): unknown {
+  if (!isUtf8(json)) throw wrong(where, 'the text is not UTF-8', 'Save the file as UTF-8.');
+  const text = json.toString('utf8');
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    const cause = escapeControls(messageOf(error));
+    throw badOption(`${where}: this is no JSON: ${excerpt(json)}`, FIX, cause);
+  }
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+function fieldsIn(json: unknown, known: readonly string[], where: string): Fields {
+  if (typeof json !== 'object' || json === null || Array.isArray(json)) {
+    throw wrong(where, `${show(json)} is not an entry`);
+  }
+  const unknown = Object.keys(json).find((name) => !known.includes(name));
+  if (unknown === undefined) return json as Fields;
+  throw wrong(where, `there is no field ${show(unknown)}`, `There are: ${known.join(', ')}.`);
+}
+
+function valueIn({ value, expiresAt }: Fields, where: string): MovedValue {
+  if (value === undefined) throw wrong(where, 'the entry has no "value"');
+  return { value: bytesIn(value, `${where}: "value"`), expiresAt: timeIn(expiresAt, where) };
+}
+
+function bytesIn(text: unknown, what: string): Buffer {
+  if (typeof text === 'string') {
+    if (text.isWellFormed()) return Buffer.from(text);
+    throw badOption(
+      `${what} contains an unpaired UTF-16 surrogate`,
+      'Give bytes that are no text as base64.',
+    );
+  }
+  const base64 = typeof text === 'object' && text !== null && 'base64' in text && text.base64;
+  if (typeof base64 === 'string' && countFields(text) === 1) {
+    const bytes = Buffer.from(base64, 'base64');
+    const unpadded = (digits: string) => digits.replace(/={1,2}$/, '');
+    if (unpadded(bytes.toString('base64')) === unpadded(base64)) return bytes;
+    throw badOption(`${what} is not base64`, 'Write the bytes as RFC 4648 says, section 4.');
+  }
+  const fix = 'Write text in quotes, and other bytes as {"base64":"…"}.';
+  throw badOption(`${what} is ${show(text)}, not text`, fix);
+}
+
+function timeIn(time: unknown, where: string): number {
+  const ms = parseExpiry(time);
+  if (typeof ms === 'number') return ms;
+  const fix = 'Write milliseconds since 1970, or a time such as "2030-12-31T10:00:00Z".';
+  throw wrong(where, `"expiresAt" is ${show(time)}, ${ms.fault}`, fix);
+}
+
+const FIX = 'Write a line like {"key":"greeting","value":"hello"} for each key.';
+
+function wrong(where: string, what: string, fix = FIX): Error {
+  return badOption(`${where}: ${what}`, fix);
+}

@@ -1,0 +1,65 @@
+// Reads a JSON file of entries, in UTF-8 or UTF-16.
+
+import { badOption } from '../../config/bad-option.ts';
+import { type Found, isMisfit } from './entry.ts';
+import { JsonCutter } from './json-cutter.ts';
+import { entryIn, lineOf } from './json-entries.ts';
+import { excerpt } from './omissions.ts';
+import type { OpenInput } from './open-input.ts';
+import type { SourceContent } from './source-content.ts';
+
+/** Rejects with BAD_OPTION, which names the line, or with IO_ERROR. */
+export async function readJson(input: OpenInput, content: SourceContent): Promise<void> {
+  const { name } = input;
+  const cutter = new JsonCutter(name);
+  for await (const piece of toUtf8(input)) {
+    for (const object of cutter.cut(piece)) {
+      const { line } = object;
+      const found = entryIn(object, `${name}:${line}`);
+      const earlier = content.keys.peek(found.keyspace, found.key);
+      if (earlier === undefined) content.add(found, line);
+      else if (isSame(found, content.keys.get(found.keyspace, found.key) as Found)) {
+        content.notes.add(`${name} repeats some entries exactly. Each is imported once.`);
+      } else {
+        const what = `the key ${excerpt(found.key)} is also in line ${earlier.line}`;
+        const fix = 'Nothing was written. Remove one of the two entries.';
+        throw badOption(`${name}:${line}: ${what}, with another value or expiry`, fix);
+      }
+    }
+  }
+  cutter.end();
+}
+
+function isSame(a: Found, b: Found): boolean {
+  return isMisfit(a) || isMisfit(b) ? isMisfit(a) && isMisfit(b) : lineOf(a) === lineOf(b);
+}
+
+/** Yields UTF-8 without a byte-order mark. */
+async function* toUtf8({ name, head, pieces }: OpenInput): AsyncGenerator<Buffer, void> {
+  const encoding = detectEncoding(head, name);
+  const decoder = encoding === 'utf-8' ? undefined : new TextDecoder(encoding, { fatal: true });
+  let skipped = head.startsWith('\xef\xbb\xbf') ? 3 : 0;
+  for await (const piece of pieces) {
+    yield decoder === undefined ? piece.subarray(skipped) : decode(decoder, piece, name);
+    skipped = 0;
+  }
+  if (decoder !== undefined) yield decode(decoder, undefined, name);
+}
+
+/** Without a byte-order mark, UTF-16 shows by the zero beside the first bracket. */
+function detectEncoding(head: string, name: string): 'utf-8' | 'utf-16le' | 'utf-16be' {
+  if (/^(\xff\xfe\0\0|\0\0\xfe\xff)/.test(head)) {
+    throw badOption(`${name} is UTF-32`, 'Save it again, as UTF-8.');
+  }
+  if (/^(\xff\xfe|[^\0]\0)/.test(head)) return 'utf-16le';
+  return /^(\xfe\xff|\0[^\0])/.test(head) ? 'utf-16be' : 'utf-8';
+}
+
+function decode(decoder: TextDecoder, piece: Buffer | undefined, name: string): Buffer {
+  try {
+    return Buffer.from(decoder.decode(piece, { stream: piece !== undefined }));
+  } catch (error) {
+    const what = `${name} begins as UTF-16 and is damaged or cut off`;
+    throw badOption(what, 'Save it again, as UTF-8.', error);
+  }
+}

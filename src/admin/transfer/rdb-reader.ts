@@ -1,0 +1,220 @@
+// Reads an RDB file, the snapshot format of Redis and Valkey. Strings become entries; of a key of
+// any other type only the name and the expiry are read.
+//
+//   "REDIS" and 4 digits, or "VALKEY" and 3 │ { opcode or type │ fields }* │ 255 │ CRC-64
+//
+// A version number alone is no reason to refuse a file: a new version adds types and opcodes, and
+// most files use none of them. The checksum shows that a file was read correctly.
+
+import { badBytes } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { ByteInput, Reading } from '../../rdb/byte-input.ts';
+import { KEY_METADATA, skipKeyMetadata, skipModuleFields } from '../../rdb/module-data.ts';
+import { readLength, readString, skipString } from '../../rdb/rdb-string.ts';
+import { clampExpiry, KEY_BYTES_MAX, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
+import {
+  findOtherType,
+  STRING_TYPE,
+  skipItems,
+  skipLengths,
+  skipStrings,
+  VALKEY_VERSION_MIN,
+} from './rdb-types.ts';
+import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
+
+/** The versions of Redis 8.10 and Valkey 9.1, whose types and opcodes are all known here. */
+const KNOWN_VERSION_MAX = { redis: 15, valkey: 80 };
+/** From this version on the file ends with a checksum. */
+const CHECKSUM_SINCE = 5;
+const CHECKSUM_BYTES = 8;
+const AUX_NAME_BYTES_MAX = 64;
+const TEMPLATES_MAX = 1_000_000;
+
+const OPCODE = {
+  hashTemplate: 242,
+  /** Key metadata in Redis, a slot import in Valkey. */
+  forked: KEY_METADATA,
+  slotInfo: 244,
+  library: 245,
+  moduleAux: 247,
+  idleTime: 248,
+  frequency: 249,
+  aux: 250,
+  sizes: 251,
+  expiryMs: 252,
+  expirySeconds: 253,
+  database: 254,
+  end: 255,
+} as const;
+
+export interface RdbFacts {
+  /** Whether the file says that it is the base of an append-only directory. */
+  readonly isAofBase: boolean;
+}
+
+/** Reads up to the last byte of the checksum. Throws BAD_BYTES or NEWER_FORMAT. */
+export function* readRdb(input: ByteInput, content: SourceContent): Reading<RdbFacts> {
+  return yield* new RdbReader(input, content, yield* readVersion(input)).read();
+}
+
+function* readVersion(input: ByteInput): Reading<number> {
+  const head = (yield* input.take(9)).toString('latin1');
+  const [, redis, valkey] = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/.exec(head) ?? [];
+  const version = Number(redis ?? valkey);
+  if (version >= 1 && version >= VALKEY_VERSION_MIN === (valkey !== undefined)) return version;
+  throw badBytes(`${JSON.stringify(head)} is not the header of an RDB file`);
+}
+
+class RdbReader {
+  readonly #input: ByteInput;
+  readonly #content: SourceContent;
+  readonly #version: number;
+  readonly #isValkey: boolean;
+  readonly #templates = new Map<number, number>();
+  #keyspace = '0';
+  #isAofBase = false;
+  /** These two apply to the next key. */
+  #expiresAt = 0;
+  #hasMetadata = false;
+
+  constructor(input: ByteInput, content: SourceContent, version: number) {
+    this.#input = input;
+    this.#content = content;
+    this.#version = version;
+    this.#isValkey = version >= VALKEY_VERSION_MIN;
+  }
+
+  *read(): Reading<RdbFacts> {
+    while (true) {
+      const type = yield* this.#input.u8();
+      if (type === OPCODE.end) break;
+      yield* type >= OPCODE.hashTemplate ? this.#readOpcode(type) : this.#readKey(type);
+    }
+    if (this.#version >= CHECKSUM_SINCE) yield* verifyChecksum(this.#input);
+    return { isAofBase: this.#isAofBase };
+  }
+
+  *#readKey(type: number): Reading<void> {
+    const input = this.#input;
+    const other = findOtherType(type, this.#version);
+    if (other === undefined && type !== STRING_TYPE) throw this.#unknown(`value type ${type}`);
+    const [keyspace, expiresAt] = [this.#keyspace, this.#expiresAt];
+    const key = (yield* readString(input, VALUE_BYTES_MAX)) ?? placeholderKey(input.position);
+    if (other !== undefined) yield* other.skip(input, this.#templates);
+    const value = other === undefined ? yield* readString(input, VALUE_BYTES_MAX) : undefined;
+    if (value !== undefined) this.#content.add({ keyspace, key, values: [{ value, expiresAt }] });
+    else this.#content.add({ keyspace, key, misfit: other?.name ?? LONG_VALUE, expiresAt });
+    if (this.#hasMetadata) this.#content.omissions.add("a module's metadata of a key", key);
+    this.#expiresAt = 0;
+    this.#hasMetadata = false;
+  }
+
+  *#readOpcode(opcode: number): Reading<void> {
+    const input = this.#input;
+    switch (opcode) {
+      case OPCODE.database:
+        this.#keyspace = String(yield* readLength(input));
+        return;
+      case OPCODE.expiryMs:
+        this.#expiresAt = clampExpiry(Number((yield* input.take(8)).readBigInt64LE()));
+        return;
+      case OPCODE.expirySeconds:
+        this.#expiresAt = clampExpiry(1_000 * (yield* input.take(4)).readInt32LE());
+        return;
+      case OPCODE.library:
+        return this.#content.addLibrary(yield* readString(input, LIBRARY_BYTES_MAX));
+      case OPCODE.aux:
+        return yield* this.#readAuxField();
+      case OPCODE.moduleAux:
+        return yield* this.#skipModuleAux();
+      case OPCODE.hashTemplate:
+        return yield* this.#readTemplate();
+      case OPCODE.forked:
+        if (this.#isValkey) return yield* this.#skipSlotImport();
+        this.#hasMetadata = true;
+        return yield* skipKeyMetadata(input);
+      case OPCODE.slotInfo:
+        this.#noteClusterNode();
+        return yield* skipLengths(input, 3);
+      case OPCODE.sizes:
+        return yield* skipLengths(input, 2);
+      case OPCODE.idleTime:
+        return yield* skipLengths(input, 1);
+      case OPCODE.frequency:
+        return yield* input.skip(1);
+      default:
+        throw this.#unknown(`opcode ${opcode}`);
+    }
+  }
+
+  *#readAuxField(): Reading<void> {
+    const name = String(yield* readString(this.#input, AUX_NAME_BYTES_MAX));
+    const value = String(yield* readString(this.#input, AUX_NAME_BYTES_MAX));
+    if (name === 'aof-base') this.#isAofBase = value === '1';
+    if (name === 'slot-info') this.#noteClusterNode();
+  }
+
+  /**
+   * Skips data of a module that belongs to no key, such as the definitions of search indexes. A
+   * module that is loaded but unused writes only counters, which are no loss.
+   */
+  *#skipModuleAux(): Reading<void> {
+    const name = yield* readModuleName(this.#input);
+    yield* skipLengths(this.#input, 2);
+    if (yield* skipModuleFields(this.#input)) this.#content.omissions.add('data of a module', name);
+  }
+
+  /** id │ number of fields │ their names */
+  *#readTemplate(): Reading<void> {
+    if (this.#isValkey) throw this.#unknown(`opcode ${OPCODE.hashTemplate}`);
+    if (this.#templates.size === TEMPLATES_MAX) throw badBytes('it has too many hash templates');
+    const id = yield* readLength(this.#input);
+    const fields = yield* readLength(this.#input);
+    yield* skipStrings(this.#input, fields);
+    this.#templates.set(id, fields);
+  }
+
+  /** name of the migration │ number of ranges │ { first slot │ last slot }* */
+  *#skipSlotImport(): Reading<void> {
+    yield* skipString(this.#input);
+    yield* skipItems(this.#input, { lengths: 2 });
+    this.#noteClusterNode();
+    this.#content.notes.add(
+      'The node was receiving slots when it saved this file. The node that was sending them ' +
+        'has their current keys: import its file afterwards, with --overwrite.',
+    );
+  }
+
+  #noteClusterNode(): void {
+    this.#content.gap ??= 'it comes from one node of a cluster';
+  }
+
+  #unknown(what: string): KvorumError {
+    if (this.#version <= KNOWN_VERSION_MAX[this.#isValkey ? 'valkey' : 'redis']) {
+      return badBytes(`there is no ${what}`);
+    }
+    const message = `RDB version ${this.#version} has the ${what}, which this release cannot skip`;
+    const fix = 'Import from the running server: kvorum import redis://HOST:PORT.';
+    return new KvorumError('NEWER_FORMAT', message, fix);
+  }
+}
+
+/** Stands for a key that is too long even to be read. It is unique, and too long to import. */
+function placeholderKey(position: number): Buffer {
+  return Buffer.from(`(key before byte ${position})`.padEnd(KEY_BYTES_MAX + 1));
+}
+
+/** The id of a module type is a 64-bit length: nine base64url digits and a 10-bit version. */
+function* readModuleName(input: ByteInput): Reading<string> {
+  const first = yield* input.u8();
+  if (first === 0x81) return (yield* input.take(8)).toString('base64url').slice(0, 9);
+  throw badBytes('a module has no valid id');
+}
+
+function* verifyChecksum(input: ByteInput): Reading<void> {
+  while (input.left < CHECKSUM_BYTES) yield;
+  const isRight = input.isSealed();
+  const seal = yield* input.take(CHECKSUM_BYTES);
+  // A server that is configured not to compute checksums writes zeros.
+  if (!isRight && seal.some((byte) => byte !== 0)) throw badBytes('the checksum is wrong');
+}

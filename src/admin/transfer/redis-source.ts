@@ -1,0 +1,220 @@
+// Reads a running Redis or Valkey server, or all primaries of a cluster. It goes on serving:
+// keys are listed with SCAN and read a page at a time.
+//
+// A key that moves from a primary that is scanned later to one that was scanned earlier escapes
+// both scans. So a cluster whose slots moved is scanned again, for the keys that are still missing.
+
+import type { Address } from '../../base/ids.ts';
+import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
+import type { TlsTrust } from '../../client/resp-connection.ts';
+import { badOption } from '../../config/bad-option.ts';
+import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
+import { MODULE_VALUE } from './rdb-types.ts';
+import { readLayout } from './source-cluster.ts';
+import type { SourceContent } from './source-content.ts';
+import { infoField, refusal, type Shard, SourceServers } from './source-servers.ts';
+import type { SourceUrl } from './source-url.ts';
+
+const SCAN_COUNT = 1_000;
+/** The values that are requested together have at most so many bytes, or are one value. */
+const BATCH_BYTES = 16 * 1024 * 1024;
+const TYPE_NAMES = new Map([
+  ...['list', 'set', 'hash', 'stream', 'array'].map((type) => [type, type] as const),
+  ['zset', 'sorted set'],
+]);
+
+interface LiveOptions {
+  readonly tls: TlsTrust | undefined;
+  readonly timeoutMs: number;
+}
+
+/** Rejects with BAD_OPTION, UNREACHABLE, NO_ANSWER or IO_ERROR. */
+export async function readLiveSource(
+  url: SourceUrl,
+  content: SourceContent,
+  options: LiveOptions,
+): Promise<void> {
+  const servers = new SourceServers({ ...options, login: url.login });
+  content.name = url.address;
+  content.database = url.database;
+  try {
+    await new LiveReader(servers, content).read(url.address);
+  } finally {
+    await servers.close();
+  }
+}
+
+class LiveReader {
+  readonly #servers: SourceServers;
+  readonly #content: SourceContent;
+  /** PTTL is inexact by the delay of its reply, but not every server or user has PEXPIRETIME. */
+  #hasAbsoluteExpiry = false;
+
+  constructor(servers: SourceServers, content: SourceContent) {
+    this.#servers = servers;
+    this.#content = content;
+  }
+
+  async read(seed: Address): Promise<void> {
+    const info = await this.#readInfo(seed);
+    refuseOtherServers(seed, info);
+    if (infoField(info, 'cluster_enabled') !== '1') return this.#readServers([seed], 'all');
+    const before = await readLayout(this.#servers, seed);
+    if (before.primaries.length === 0) {
+      throw badOption(`${seed} knows no primary with slots`, 'Name a node of the working cluster.');
+    }
+    await this.#readServers(before.primaries, 'all');
+    const after = await readLayout(this.#servers, seed);
+    if (!after.isCovered) this.#content.gap ??= 'some slots of its cluster have no owner';
+    if (before.isMigrating || after.isMigrating || before.fingerprint !== after.fingerprint) {
+      await this.#readServers(after.primaries, 'missing');
+    }
+  }
+
+  async #readInfo(address: Address): Promise<string> {
+    return String(await this.#servers.require({ address, database: '0' }, 'INFO'));
+  }
+
+  async #readServers(addresses: readonly Address[], which: 'all' | 'missing'): Promise<void> {
+    for (const address of addresses) {
+      const info = await this.#readInfo(address);
+      this.#checkRole(address, info);
+      this.#hasAbsoluteExpiry = Number.parseInt(infoField(info, 'redis_version') ?? '', 10) >= 7;
+      if (which === 'all' && infoField(info, 'number_of_libraries') !== '0')
+        await this.#readLibraries(address);
+      const { database: chosen } = this.#content;
+      const used = [...info.matchAll(/^db(\d+):/gm)].map(([, number = '']) => number);
+      for (const database of chosen === undefined ? used : [chosen]) {
+        await this.#readShard({ address, database }, which);
+      }
+      // A replica that synchronizes again replaces its data under the cursor.
+      const later = await this.#readInfo(address);
+      this.#checkRole(address, later);
+      const isReplica = infoField(later, 'role') === 'slave';
+      if (isReplica && infoField(later, 'master_replid') !== infoField(info, 'master_replid')) {
+        throw badOption(`${address} got another primary while it was read`, 'Repeat the command.');
+      }
+    }
+  }
+
+  #checkRole(address: Address, info: string): void {
+    if (infoField(info, 'loading') === '1' || infoField(info, 'async_loading') === '1') {
+      throw badOption(`${address} is still loading its data`, 'Repeat the command afterwards.');
+    }
+    if (infoField(info, 'role') !== 'slave') return;
+    const primary = `${infoField(info, 'master_host')}:${infoField(info, 'master_port')}`;
+    if (infoField(info, 'master_link_status') !== 'up') {
+      const what = `${address} is a replica that is not synchronized with its primary ${primary}`;
+      const fix = 'Import from the primary. If that is lost, SAVE the replica and import the file.';
+      throw badOption(`${what}, so it may lack keys`, fix);
+    }
+    this.#content.notes.add(`${address} is a replica of ${primary}, and may lag behind it.`);
+  }
+
+  async #readLibraries(address: Address): Promise<void> {
+    const shard = { address, database: '0' };
+    const reply = await this.#servers.send(shard, 'FUNCTION', 'LIST', 'WITHCODE');
+    if (reply instanceof ReplyError && !/unknown command/i.test(reply.text)) {
+      this.#content.omissions.add(
+        'server that refuses FUNCTION LIST, and may have functions',
+        address,
+      );
+    }
+    for (const fields of Array.isArray(reply) ? (reply as RespValue[][]) : []) {
+      const at = fields.findLastIndex((field) => String(field) === 'library_code');
+      this.#content.addLibrary(fields[at + 1] as Buffer);
+    }
+  }
+
+  async #readShard(shard: Shard, which: 'all' | 'missing'): Promise<void> {
+    const scan = (cursor: string) => {
+      const page = this.#servers.require(shard, 'SCAN', cursor, 'COUNT', SCAN_COUNT);
+      page.catch(() => undefined); // it rejects when it is awaited
+      return page as Promise<readonly [cursor: Buffer, keys: readonly Buffer[]]>;
+    };
+    const isWanted = (key: Buffer) => {
+      return which === 'all' || this.#content.keys.peek(shard.database, key) === undefined;
+    };
+    for (let page: ReturnType<typeof scan> | undefined = scan('0'); page !== undefined; ) {
+      const [cursor, keys]: Awaited<ReturnType<typeof scan>> = await page;
+      page = String(cursor) === '0' ? undefined : scan(String(cursor));
+      await this.#readPage(shard, keys.filter(isWanted));
+    }
+  }
+
+  /** Asks for the lengths first, so that the values in flight have a bounded size. */
+  async #readPage(shard: Shard, keys: readonly Buffer[]): Promise<void> {
+    const lengths = await Promise.all(keys.map((key) => this.#send(shard, 'STRLEN', key)));
+    let batch: (() => Promise<void>)[] = [];
+    let bytes = 0;
+    for (const [index, key] of keys.entries()) {
+      const length = lengths[index];
+      if (length instanceof ReplyError) batch.push(() => this.#readFailed(shard, key, length));
+      else if (Number(length) > VALUE_BYTES_MAX) this.#addMisfit(shard, key, LONG_VALUE);
+      else {
+        batch.push(() => this.#readString(shard, key));
+        bytes += Number(length);
+      }
+      if (bytes < BATCH_BYTES && index < keys.length - 1) continue;
+      await Promise.all(batch.map((read) => read()));
+      [batch, bytes] = [[], 0];
+    }
+  }
+
+  /** The transaction keeps a writer from coming between the expiry and the value. */
+  async #readString(shard: Shard, key: Buffer): Promise<void> {
+    const isAbsolute = this.#hasAbsoluteExpiry;
+    const commands = [
+      ['MULTI'],
+      [isAbsolute ? 'PEXPIRETIME' : 'PTTL', key],
+      ['GET', key],
+      ['EXEC'],
+    ];
+    const reply = await this.#servers.sendForKey(shard, commands);
+    if (reply instanceof ReplyError && isAbsolute && /pexpiretime/i.test(reply.text)) {
+      this.#hasAbsoluteExpiry = false;
+      return this.#readString(shard, key);
+    }
+    if (reply instanceof ReplyError) throw refusal(shard.address, reply);
+    const [time, value] = reply as readonly RespValue[];
+    if (value instanceof ReplyError) return this.#readFailed(shard, key, value);
+    // The key was deleted, or has expired, since it was listed.
+    if (!Buffer.isBuffer(value)) return;
+    if (value.length > VALUE_BYTES_MAX) return this.#addMisfit(shard, key, LONG_VALUE);
+    const ms = Number(time);
+    const expiresAt = ms < 0 ? 0 : clampExpiry(isAbsolute ? ms : Date.now() + ms);
+    this.#content.add({ keyspace: shard.database, key, values: [{ value, expiresAt }] });
+  }
+
+  /** Finds out why a key cannot be read as a string. */
+  async #readFailed(shard: Shard, key: Buffer, error: ReplyError): Promise<void> {
+    // The other kind of NOPERM is about the command, and would fail for every key.
+    if (error.word === 'NOPERM' && /access/.test(error.text)) {
+      this.#content.gap ??= 'its user may not read all keys';
+      return this.#addMisfit(shard, key, 'key that the user of the source may not read');
+    }
+    const type = error.word === 'WRONGTYPE' ? await this.#send(shard, 'TYPE', key) : error;
+    if (type instanceof ReplyError) throw refusal(shard.address, type);
+    if (type === 'string') return this.#readString(shard, key);
+    if (type !== 'none') this.#addMisfit(shard, key, TYPE_NAMES.get(String(type)) ?? MODULE_VALUE);
+  }
+
+  #send(shard: Shard, name: string, key: Buffer): Promise<RespValue> {
+    return this.#servers.sendForKey(shard, [[name, key]]);
+  }
+
+  #addMisfit({ database }: Shard, key: Buffer, misfit: string): void {
+    this.#content.add({ keyspace: database, key, misfit, expiresAt: 0 });
+  }
+}
+
+function refuseOtherServers(address: Address, info: string): void {
+  if (infoField(info, 'kvorum_version') !== undefined) {
+    const fix = `Write kvorum export --url ${address} | kvorum import`;
+    throw badOption(`${address} is a node of Kvorum`, fix);
+  }
+  if (infoField(info, '(?:redis|server)_mode') === 'sentinel') {
+    const fix = 'Name the primary: SENTINEL GET-MASTER-ADDR-BY-NAME returns its address.';
+    throw badOption(`${address} is a sentinel, which has no keys`, fix);
+  }
+}

@@ -1,0 +1,59 @@
+// Parses the URL of a live source: redis://user:password@host:port/database.
+//
+// People paste passwords into URLs as they are, so the login is everything before the last `@`, and
+// may contain `/`, `?`, `#` and `@`. `%` with two hexadecimal digits is a byte; any other `%` is
+// itself. No message repeats the login.
+
+import { type Address, joinAddress } from '../../base/ids.ts';
+import { badOption } from '../../config/bad-option.ts';
+
+const SCHEME = /^(?:redis|valkey)(s?):\/\//i;
+const LOCATION =
+  /^(?:\[([\da-f:.]+)\]|([^\s:/?#[\]]+))(?::(\d{1,5}))?\/?(?:(?:(?<=\/)|\?db=)(\d{1,9})\/?)?$/i;
+const DEFAULT_PORT = 6379;
+
+export interface SourceUrl {
+  readonly address: Address;
+  readonly isEncrypted: boolean;
+  /** The arguments of AUTH: none, a password, or a user and a password. */
+  readonly login: readonly Buffer[];
+  /** Undefined for all databases. */
+  readonly database: string | undefined;
+}
+
+export function isUrl(text: string): boolean {
+  return /^[a-z][a-z\d+.-]+:\/\//i.test(text);
+}
+
+/** Throws BAD_OPTION. */
+export function parseSourceUrl(text: string): SourceUrl {
+  const scheme = SCHEME.exec(text);
+  const rest = text.slice(scheme?.[0].length).trimEnd();
+  const at = rest.lastIndexOf('@');
+  const [, ipv6, name, port = DEFAULT_PORT, database] = LOCATION.exec(rest.slice(at + 1)) ?? [];
+  const host = ipv6 ?? name;
+  if (scheme === null || host === undefined || Number(port) > 65_535) {
+    const fix = 'Write redis://user:password@host:port/database, or rediss://… for TLS.';
+    throw badOption('the source is not a URL with a host, a port and a database number', fix);
+  }
+  return {
+    address: joinAddress(host, Number(port)),
+    isEncrypted: scheme[1] !== '',
+    login: at < 0 ? [] : parseLogin(rest.slice(0, at)),
+    database: database === undefined ? undefined : String(Number(database)),
+  };
+}
+
+/** As in redis-cli, a login without a colon is a password. */
+function parseLogin(text: string): Buffer[] {
+  const colon = text.indexOf(':');
+  const [user, password] = [text.slice(0, Math.max(0, colon)), text.slice(colon + 1)];
+  if (user !== '') return [decode(user), decode(password)];
+  return password === '' ? [] : [decode(password)];
+}
+
+function decode(text: string): Buffer {
+  const bytes = Buffer.from(text).toString('latin1');
+  const toByte = (_: string, digits: string) => String.fromCharCode(Number.parseInt(digits, 16));
+  return Buffer.from(bytes.replace(/%([\da-f]{2})/gi, toByte), 'latin1');
+}

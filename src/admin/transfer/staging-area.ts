@@ -1,0 +1,184 @@
+// Holds the keys of a source in a temporary SQLite database until they are written. An import needs
+// them by name: to replay an append-only file, to notice a key that occurs twice, to read a live
+// server only once, and to find the keys that only the target has. On disk that takes constant
+// memory, however large the source is.
+//
+// SQLite creates the file when its cache is full, readable by the owner alone, and unlinks it at
+// once. So nothing is left behind, even if the process is killed.
+
+import { createHash } from 'node:crypto';
+import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
+import { deserialize, serialize } from 'node:v8';
+import { KvorumError } from '../../base/errors.ts';
+import { badOption } from '../../config/bad-option.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { type Found, isMisfit, KEY_BYTES_MAX, type MovedValue, type SizeRange } from './entry.ts';
+
+const CACHE_KIB = 64 * 1024;
+/** Redis has 16 databases by default; a cluster has 254 keyspaces at most. */
+const KEYSPACES_MAX = 16_384;
+
+/** The value is the last column, so that a query for the others does not read its pages. */
+const SCHEMA = `
+  PRAGMA journal_mode = OFF;
+  PRAGMA cache_size = -${CACHE_KIB};
+  CREATE TABLE keys (
+    space INTEGER NOT NULL, slot INTEGER NOT NULL, key BLOB NOT NULL,
+    misfit TEXT, expiresAt INTEGER NOT NULL, line INTEGER NOT NULL, extra BLOB, value BLOB,
+    UNIQUE (space, slot, key)
+  );
+  BEGIN;`;
+
+/** Some versions of Node.js bind an empty buffer as NULL. */
+const KEY = "coalesce(?, x'')";
+const BY_NAME = `space = ? AND slot = ? AND key = ${KEY}`;
+
+interface Row {
+  readonly space: number;
+  readonly key: Uint8Array;
+  readonly misfit: string | null;
+  readonly expiresAt: number;
+  readonly line: number;
+  /** The serialized siblings of an entry, or the size range of a misfit. */
+  readonly extra: Uint8Array | null;
+  readonly value?: Uint8Array | null;
+}
+
+export class StagingArea {
+  readonly #database = new DatabaseSync('');
+  readonly #statements = new Map<string, StatementSync>();
+  /** Rows name their keyspace by an id, so that SWAPDB changes no row. */
+  readonly #spaces = new Map<string, number>();
+
+  constructor() {
+    this.#database.exec(SCHEMA);
+  }
+
+  /** Adds or replaces a key. `line` is its line in a text file. */
+  put(found: Found, line = 0): void {
+    const sql = `REPLACE INTO keys VALUES (?, ?, ${KEY}, ?, ?, ?, ?, ?)`;
+    const name = this.#nameOf(found.keyspace, found.key);
+    if (isMisfit(found)) {
+      const size = found.size === undefined ? null : serialize(found.size);
+      this.#query(sql, ...name, found.misfit, found.expiresAt, line, size, null);
+      return;
+    }
+    const [{ value, expiresAt }, ...siblings] = found.values as [MovedValue, ...MovedValue[]];
+    const extra = siblings.length === 0 ? null : serialize(siblings);
+    this.#query(sql, ...name, null, expiresAt, line, extra, value);
+  }
+
+  get(keyspace: string, key: Buffer): Found | undefined {
+    const row = this.#query(`SELECT * FROM keys WHERE ${BY_NAME}`, ...this.#nameOf(keyspace, key));
+    return row && toFound(row, keyspace);
+  }
+
+  /** Like get(), but the newest value of an entry is left empty. */
+  peek(keyspace: string, key: Buffer): (Found & { readonly line: number }) | undefined {
+    const sql = `SELECT key, misfit, expiresAt, line, extra FROM keys WHERE ${BY_NAME}`;
+    const row = this.#query(sql, ...this.#nameOf(keyspace, key));
+    return row && { ...toFound(row, keyspace), line: row.line };
+  }
+
+  delete(keyspace: string, key: Buffer): void {
+    this.#query(`DELETE FROM keys WHERE ${BY_NAME}`, ...this.#nameOf(keyspace, key));
+  }
+
+  /** Deletes the keys in a range of slots, from one keyspace or from all. */
+  deleteSlots([first, last]: readonly [number, number], keyspace?: string): void {
+    const sql = 'DELETE FROM keys WHERE space = ? AND slot BETWEEN ? AND ?';
+    const spaces = keyspace === undefined ? this.#spaces.values() : [this.#spaceOf(keyspace)];
+    for (const space of spaces) this.#query(sql, space, first, last);
+  }
+
+  swap(a: string, b: string): void {
+    const [first, second] = [this.#spaceOf(a), this.#spaceOf(b)];
+    this.#spaces.set(a, second).set(b, first);
+  }
+
+  /** The keyspaces that have keys. */
+  keyspaces(): string[] {
+    const sql = 'SELECT space FROM keys WHERE space = ? LIMIT 1';
+    return [...this.#spaces].filter(([, id]) => this.#query(sql, id)).map(([keyspace]) => keyspace);
+  }
+
+  /** Yields all keys. Without `hasValues` the newest value of each entry is left empty. */
+  *all({ hasValues }: { readonly hasValues: boolean }): Generator<Found, void> {
+    const names = new Map([...this.#spaces].map(([keyspace, space]) => [space, keyspace]));
+    const columns = hasValues ? '*' : 'space, key, misfit, expiresAt, extra';
+    for (const each of this.#prepare(`SELECT ${columns} FROM keys`).iterate()) {
+      const row = each as unknown as Row;
+      yield toFound(row, names.get(row.space) as string);
+    }
+  }
+
+  /** Returns a key that has not expired in at least two of these keyspaces, if there is one. */
+  findSharedKey(keyspaces: readonly string[], nowMs: number): Buffer | undefined {
+    const spaces = keyspaces.map((keyspace) => this.#spaceOf(keyspace)).join();
+    const live = `space IN (${spaces}) AND misfit IS NULL AND expiresAt NOT BETWEEN 1 AND ?`;
+    const sql = `SELECT key FROM keys WHERE ${live} GROUP BY key HAVING count(*) > 1 LIMIT 1`;
+    const row = this.#query(sql, nowMs);
+    return row && toBuffer(row.key);
+  }
+
+  close(): void {
+    this.#database.close();
+  }
+
+  #nameOf(keyspace: string, key: Buffer): [space: number, slot: number, key: Buffer] {
+    return [this.#spaceOf(keyspace), slotOf(key), shortened(key)];
+  }
+
+  #spaceOf(keyspace: string): number {
+    const known = this.#spaces.get(keyspace);
+    if (known !== undefined) return known;
+    if (this.#spaces.size === KEYSPACES_MAX) {
+      const fix = 'Check the "keyspace" fields, or import one database at a time.';
+      throw badOption(`the source has more than ${KEYSPACES_MAX} keyspaces`, fix);
+    }
+    this.#spaces.set(keyspace, this.#spaces.size);
+    return this.#spaces.size - 1;
+  }
+
+  #prepare(sql: string): StatementSync {
+    const statement = this.#statements.get(sql) ?? this.#database.prepare(sql);
+    this.#statements.set(sql, statement);
+    return statement;
+  }
+
+  /** Runs a statement and returns its first row. Throws IO_ERROR. */
+  #query(sql: string, ...parameters: SQLInputValue[]): Row | undefined {
+    const statement = this.#prepare(sql);
+    try {
+      return statement.get(...parameters) as Row | undefined;
+    } catch (error) {
+      const message = 'cannot write the temporary copy of the source';
+      const fix = 'Nothing was imported. Set TMPDIR to a directory with room for all its strings.';
+      throw new KvorumError('IO_ERROR', message, fix, error);
+    }
+  }
+}
+
+const DIGEST_BYTES = 32;
+
+/** A key of hundreds of megabytes would bloat the index. It stays unique, and too long. */
+function shortened(key: Buffer): Buffer {
+  if (key.length <= KEY_BYTES_MAX + DIGEST_BYTES) return key;
+  const digest = createHash('sha256').update(key).digest();
+  return Buffer.concat([key.subarray(0, KEY_BYTES_MAX), digest]);
+}
+
+function toFound(row: Row, keyspace: string): Found {
+  const { misfit, expiresAt } = row;
+  const key = toBuffer(row.key);
+  const extra: unknown = row.extra === null ? undefined : deserialize(row.extra);
+  if (misfit !== null) return { keyspace, key, misfit, expiresAt, size: extra as SizeRange };
+  const newest = { value: toBuffer(row.value), expiresAt };
+  return { keyspace, key, values: [newest, ...((extra ?? []) as MovedValue[])] };
+}
+
+const EMPTY = Buffer.alloc(0);
+
+function toBuffer(bytes: Uint8Array | null | undefined): Buffer {
+  return bytes?.length ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length) : EMPTY;
+}

@@ -1,0 +1,176 @@
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import type { IncomingMessage } from 'node:http';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { type TestContext, test } from 'node:test';
+import { hasCode } from '../base/errors.ts';
+import type { MachineTarget } from '../node/control/machines.ts';
+import { kubernetesProvider, replicasFor } from './kubernetes-provider.ts';
+import { loopbackCertificate } from './test-certificate.ts';
+
+const NEVER = new AbortController().signal;
+const SCALE = '/apis/apps/v1/namespaces/shop/statefulsets/kvorum/scale';
+
+/** The API server of Kubernetes, as far as it knows the scale of one StatefulSet. */
+class ApiServer {
+  replicas = 3;
+  token = 'first';
+  mayPatch = true;
+  isStuck = false;
+  version = 41;
+  /** Runs between a request and its answer. */
+  meanwhile = (): void => undefined;
+  readonly seen: string[] = [];
+
+  async answer(request: IncomingMessage): Promise<readonly [number, unknown]> {
+    const { method, url, headers } = request;
+    const body = await text(request);
+    this.seen.push(`${method} ${url}`);
+    if (headers.authorization !== `Bearer ${this.token}`) return refusal(401, 'Unauthorized');
+    if (url !== SCALE) return refusal(404, 'statefulsets.apps "other" not found');
+    if (method === 'GET') {
+      const answer = this.#scale();
+      this.meanwhile();
+      return [200, answer];
+    }
+    if (method !== 'PATCH') return refusal(405, 'the server does not allow this method');
+    if (!this.mayPatch) return refusal(403, 'statefulsets.apps "kvorum" is forbidden');
+    const type = headers['content-type'];
+    if (type !== 'application/merge-patch+json') return refusal(415, `the body was ${type}`);
+    const { metadata, spec } = JSON.parse(body);
+    const isStale = metadata.resourceVersion !== String(this.version);
+    if (isStale) return refusal(409, 'the object has been modified');
+    this.replicas = spec.replicas;
+    this.version += 1;
+    return [200, this.#scale()];
+  }
+
+  #scale(): unknown {
+    const metadata = { name: 'kvorum', namespace: 'shop', resourceVersion: String(this.version) };
+    const { replicas } = this;
+    const status = { replicas, selector: 'app=kvorum' };
+    // The real one leaves out numbers that are 0.
+    const spec = replicas === 0 ? {} : { replicas };
+    return { kind: 'Scale', apiVersion: 'autoscaling/v1', metadata, spec, status };
+  }
+}
+
+function refusal(code: number, message: string): readonly [number, unknown] {
+  return [code, { kind: 'Status', apiVersion: 'v1', status: 'Failure', message, code }];
+}
+
+/** A pod: an API server with a certificate of its own, and the files of a service account. */
+async function pod(t: TestContext) {
+  const certificate = loopbackCertificate();
+  const api = new ApiServer();
+  const server = createServer(certificate, async (request, response) => {
+    const [status, body] = await api.answer(request);
+    if (!api.isStuck) response.writeHead(status).end(JSON.stringify(body));
+  });
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  const serviceAccount = await mkdtemp(join(tmpdir(), 'kvorum-account-'));
+  t.after(async () => {
+    server.closeAllConnections();
+    server.close();
+    await rm(serviceAccount, { recursive: true });
+  });
+  const write = (name: string, content: string) => writeFile(join(serviceAccount, name), content);
+  await write('token', 'first\n');
+  await write('namespace', 'shop');
+  await write('ca.crt', certificate.cert);
+  const { port } = server.address() as AddressInfo;
+  const environment = {
+    KUBERNETES_SERVICE_HOST: '127.0.0.1',
+    KUBERNETES_SERVICE_PORT: String(port),
+  };
+  const options = { statefulSet: 'kvorum', environment, serviceAccount };
+  return { api, write, options };
+}
+
+const members = (count: number) => Array.from({ length: count }, (_, at) => `kvorum-${at}`);
+
+function target(nodes: number, gone: readonly string[] = []): MachineTarget {
+  return { nodes, present: members(nodes), gone };
+}
+
+test('the scale follows the number of nodes, and is changed only where it differs', async (t) => {
+  const { api, write, options } = await pod(t);
+  const provider = kubernetesProvider(options);
+  await provider.provide(target(5), NEVER);
+  equal(api.replicas, 5);
+  await provider.provide(target(5), NEVER);
+  deepEqual(api.seen, [`GET ${SCALE}`, `PATCH ${SCALE}`, `GET ${SCALE}`]);
+  await provider.provide({ ...target(4), present: members(5) }, NEVER);
+  equal(api.replicas, 5, 'kvorum-4 is still a member');
+  await provider.provide(target(4, ['kvorum-4']), NEVER);
+  equal(api.replicas, 4);
+  api.token = 'second';
+  await write('token', 'second\n');
+  await kubernetesProvider({ ...options, statefulSet: 'shop/kvorum' }).provide(target(6), NEVER);
+  equal(api.replicas, 6, 'the token was renewed');
+});
+
+test('a change that comes in between is looked at, not overwritten', async (t) => {
+  const { api, options } = await pod(t);
+  api.replicas = 6;
+  api.meanwhile = () => {
+    if (api.version === 41) api.replicas = 0;
+    api.version = 42;
+  };
+  await kubernetesProvider(options).provide(target(4), NEVER);
+  equal(api.replicas, 0, 'somebody has stopped the cluster');
+});
+
+test('there are as many pods as members are wanted, and the pod of each member stays', () => {
+  const of = (nodes: number, present: readonly string[], ...lost: string[]) => {
+    return replicasFor({ nodes, present, gone: [], lost }, 'kvorum');
+  };
+  equal(of(5, members(3)), 5);
+  equal(of(4, members(4)), 4, 'pods that never came are not wanted any more');
+  equal(of(3, ['kvorum-0', 'kvorum-1', 'kvorum-4']), 5, 'kvorum-4 has copies');
+  equal(of(5, ['kvorum-0', 'kvorum-2', 'kvorum-3'], 'kvorum-1'), 6, 'kvorum-1 may never join');
+  equal(of(5, ['n1', 'n2', 'kvorum-0']), 3, 'two members are no pods');
+  equal(of(3, ['n1', 'n2', 'n3']), 1);
+});
+
+test('the member with the highest number leaves, whenever it came', async (t) => {
+  const { options } = await pod(t);
+  const provider = kubernetesProvider(options);
+  equal(provider.leaverAmong(['kvorum-0', 'kvorum-10', 'kvorum-9', 'kvorum-1']), 'kvorum-10');
+  equal(provider.leaverAmong(['n1', 'kvorum-x', 'kvorum-']), undefined);
+});
+
+test('each failure says what to do, and changes nothing', async (t) => {
+  const { api, write, options } = await pod(t);
+  const fails = (says: RegExp, changed: Partial<typeof options> & { timeoutMs?: number } = {}) => {
+    const provider = kubernetesProvider({ ...options, ...changed });
+    return rejects(provider.provide(target(5), NEVER), (error) => {
+      ok(hasCode(error, 'SCALING_FAILED'), String(error));
+      match(`${error.message} (${error.fix})`, says);
+      return true;
+    });
+  };
+  api.mayPatch = false;
+  await fails(/answered 403 .*"kvorum" is forbidden \(Allow its service account "get" and "patch"/);
+  api.mayPatch = true;
+  api.meanwhile = () => {
+    api.version += 1;
+  };
+  await fails(/answered 409 .*has been modified \(Something else changes it too/);
+  await fails(/answered 404 .*\(Set scale-statefulset/, { statefulSet: 'other' });
+  await fails(/this is no pod/, { environment: {} as typeof options.environment });
+  api.isStuck = true;
+  await fails(/did not answer within 300 ms/, { timeoutMs: 300 });
+  api.isStuck = false;
+  await write('token', 'old');
+  await fails(/answered 401 .*Unauthorized \(Check the token/);
+  await write('ca.crt', loopbackCertificate().cert);
+  await fails(/cannot talk to https:\/\/127\.0\.0\.1:\d+: .*certificate/);
+  await rm(join(options.serviceAccount, 'token'));
+  await fails(/cannot read .*token/);
+  equal(api.replicas, 3);
+});

@@ -1,0 +1,134 @@
+// `kvorum config check FILE` makes all checks of a start that open nothing, and prints the
+// resulting settings. Without --node-id it checks every member in the file.
+
+import type { Command } from 'commander';
+import {
+  mergesOf,
+  type NodeConfig,
+  nodeConfigs,
+  readConfiguration,
+  refuseOpenClients,
+} from '../config/node-config.ts';
+import { addSettingFlags, type Setting } from '../config/node-setting.ts';
+import { guestJobs, type Tried, triedText, tryMerges } from '../daemon/merge-candidates.ts';
+import { configuredAccess } from '../daemon/node-access.ts';
+import { nodeClock } from '../host/node-clock.ts';
+import { silentLog } from '../host/node-log.ts';
+import { openSecurity } from '../host/security.ts';
+import { PlacedTopology } from '../topology/topology.ts';
+import { keyspaceTable } from './keyspace.ts';
+import { type Column, printData, printJson, textTable } from './output.ts';
+
+const HELP = `
+Examples:
+  $ kvorum config check kvorum.toml
+  Node  Redis protocol  HTTP            Peers           DC   Rack   Host  Data
+  n1    127.0.0.1:7001  127.0.0.1:8001  127.0.0.1:9001  dc1  rack1  n1    .kvorum/n1
+
+  Number  Name      N  R  W  Quorum  Conflicts  Durability
+       0  default   1  1  1  sloppy  latest     fsync
+
+  Setting  Value  From
+  memory   64mb   kvorum.toml:2
+
+  kvorum.toml: a node can start with it
+  $ kvorum config check kvorum.toml --node-id n2 --memory 2gb
+
+Flags and KVORUM_… variables count as they do for kvorum start. No port and no data directory is
+opened. Exit code 0: a node can start with it; 2: the message says where it cannot, and why;
+1: a merge function breaks its laws, or the file cannot be read.`;
+
+/** The settings with which a node would start. */
+interface PlannedNode {
+  readonly name: string;
+  readonly listen: string;
+  readonly http: string;
+  readonly peer: string;
+  readonly dc: string;
+  readonly rack: string;
+  readonly host: string;
+  readonly capacity: number;
+  readonly data: string;
+}
+
+const NODE_COLUMNS: readonly Column<PlannedNode>[] = [
+  { title: 'Node', text: ({ name }) => name },
+  { title: 'Redis protocol', text: ({ listen }) => listen },
+  { title: 'HTTP', text: ({ http }) => http },
+  { title: 'Peers', text: ({ peer }) => peer },
+  { title: 'DC', text: ({ dc }) => dc },
+  { title: 'Rack', text: ({ rack }) => rack },
+  { title: 'Host', text: ({ host }) => host },
+  { title: 'Data', text: ({ data }) => data },
+];
+
+const SETTING_COLUMNS: readonly Column<Setting & { readonly name: string }>[] = [
+  { title: 'Setting', text: ({ name }) => name },
+  { title: 'Value', text: ({ value }) => value },
+  { title: 'From', text: ({ from }) => from },
+];
+
+export function defineConfig(command: Command): void {
+  command.addHelpText('after', HELP);
+  const check = command
+    .command('check')
+    .description('whether a node can start with a file, and what it would use')
+    .argument('<file>', 'a configuration file (TOML)');
+  addSettingFlags(check)
+    .option('--json', 'print JSON')
+    .addHelpText('after', HELP)
+    .action(async (file: string, flags: Readonly<Record<string, unknown>>) => {
+      const configuration = await readConfiguration({ ...flags, config: file }, process.env);
+      const configs = nodeConfigs(configuration);
+      const nodes = configs.map(plannedNode);
+      const { clusterId, keyspaces } = new PlacedTopology(configs[0].topology);
+      const settings = [...configuration.settings].map(([name, { value, from }]) => {
+        return { name, value, from: from.replace(`${name} in `, '') };
+      });
+      const merges = await checkedMerges(configs[0]);
+      await checkFiles(configs);
+      if (flags.json) printJson({ file, clusterId, nodes, keyspaces, settings, merges });
+      else {
+        const verdict = [...merges.map(triedText), `${file}: a node can start with it`].join('\n');
+        const tables = [
+          textTable(NODE_COLUMNS, nodes),
+          keyspaceTable(keyspaces),
+          ...(settings.length === 0 ? [] : [textTable(SETTING_COLUMNS, settings)]),
+        ];
+        printData(`${[...tables, verdict].join('\n\n')}\n`);
+      }
+    });
+}
+
+function plannedNode(config: NodeConfig): PlannedNode {
+  const { member, clientBind, httpBind, peerBind, dataDirectory } = config;
+  return {
+    name: member.name,
+    listen: clientBind,
+    http: httpBind,
+    peer: peerBind,
+    dc: member.dataCenter,
+    rack: member.rack,
+    host: member.host,
+    capacity: member.capacity,
+    data: dataDirectory,
+  };
+}
+
+/** Certificates, secrets, passwords and users. Rejects with BAD_OPTION. */
+async function checkFiles(configs: readonly [NodeConfig, ...NodeConfig[]]): Promise<void> {
+  const parts = { clock: nodeClock(), log: silentLog };
+  const opened = await openSecurity(configs[0].security, parts);
+  opened.close();
+  const access = await configuredAccess(configs[0], { ...parts, running: () => undefined });
+  for (const config of configs) refuseOpenClients(config, access.newcomer.mayAll);
+}
+
+async function checkedMerges({ topology }: NodeConfig): Promise<Tried[]> {
+  const guests = guestJobs();
+  try {
+    return await tryMerges(guests, mergesOf(topology));
+  } finally {
+    await guests.close();
+  }
+}

@@ -1,0 +1,285 @@
+// The nodes of `kvorum dev`, each a process of its own. There can be more and fewer of them while
+// they run: one that comes joins the others as on any machine, one that goes hands over its keys
+// first. If a node ends by itself, that is reported, and the others continue.
+
+import { rmSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Command } from 'commander';
+import { askNode, queryOf } from '../../admin/http-request.ts';
+import { hasCode, KvorumError } from '../../base/errors.ts';
+import type { ClusterId } from '../../base/ids.ts';
+import { DEV_NAME } from '../../config/member-list.ts';
+import { readNodeConfig } from '../../config/node-config.ts';
+import { addSettingFlags } from '../../config/node-setting.ts';
+import { onStopSignals } from '../../host/stop-signals.ts';
+import type { ScaleReport, TopologyReport } from '../../node/store.ts';
+import { EXIT, type ExitCode } from '../exit-code.ts';
+import { printNote, styled } from '../output.ts';
+import type { FoundNodes } from './dev-data.ts';
+import {
+  clusterFlag,
+  type DevLayout,
+  type DevNode,
+  makeDirectories,
+  numberOfNode,
+} from './dev-layout.ts';
+import { type ChildEnd, NodeChild } from './node-child.ts';
+
+/** A node usually closes much faster; after this time it is killed. */
+const STOP_MS = 10_000;
+/** The voters have 10 seconds to decide. */
+const CHANGE_MS = 15_000;
+const POLL_MS = 500;
+/** Pause between two questions how many nodes are wanted. */
+const SCALE_MS = 1_000;
+
+export interface DevOptions {
+  readonly isVerbose: boolean;
+  /** Value of --memory for each node, if any. */
+  readonly memory: string | undefined;
+  /** Value of --config for each node, if any. */
+  readonly config: string | undefined;
+  /** Value of --scale for each node, if their number follows the traffic. */
+  readonly scale: string | undefined;
+  /** Values of --maxmemory and its related flags, by the name of the flag. */
+  readonly sizeLimit?: Readonly<Record<string, string | undefined>>;
+}
+
+interface Started {
+  readonly node: DevNode;
+  readonly child: NodeChild;
+}
+
+export class DevCluster {
+  readonly #layout: DevLayout;
+  readonly #options: DevOptions;
+  /** By name; also nodes that have ended by themselves. */
+  readonly #started = new Map<string, Started>();
+  readonly #allEnded = Promise.withResolvers<void>();
+  /** Until the nodes are ready, their warnings about absent members are not shown. */
+  #isReady = false;
+  #isStopping = false;
+
+  /** Starts the nodes that begin together. */
+  constructor(layout: DevLayout, found: FoundNodes, options: DevOptions) {
+    this.#layout = layout;
+    this.#options = options;
+    for (const node of found.nodes) this.#start(node, flagsAmong(found, node));
+  }
+
+  /** Undefined for a node that joins later. */
+  pidOf(name: string): number | undefined {
+    return this.#started.get(name)?.child.pid;
+  }
+
+  /**
+   * Calls `onReady` when the nodes are ready and there are `count` of them; if there are more, the
+   * last ones leave afterwards. Resolves with the exit code when all nodes have ended.
+   */
+  async run(count: number, onReady: () => void): Promise<ExitCode> {
+    const unhook = this.#stopOnSignals();
+    this.#begin(count, onReady).catch((error) => {
+      if (this.#isStopping) return;
+      printNote(`${styled(['red', 'bold'], 'error', process.stderr)} ${error.message}`);
+      printNote(`  fix:  ${error.fix}`);
+    });
+    await this.#allEnded.promise;
+    unhook();
+    return this.#isStopping ? EXIT.ok : EXIT.failed;
+  }
+
+  async #begin(count: number, onReady: () => void): Promise<void> {
+    await Promise.all([...this.#started.values()].map(({ child }) => child.ready));
+    const missing = Math.max(0, count - this.#started.size);
+    await Promise.all(Array.from({ length: missing }, () => this.add()));
+    this.#isReady = true;
+    if (this.#isStopping) return;
+    onReady();
+    const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
+    await Promise.all(names.slice(count).map((name) => this.remove(name, { isConfirmed: true })));
+    if (this.#options.scale !== undefined) await this.#followTraffic();
+  }
+
+  /** Starts and stops nodes one by one, until there are as many as the cluster wants. */
+  async #followTraffic(): Promise<void> {
+    while (!this.#isStopping) {
+      await sleep(SCALE_MS);
+      try {
+        const { wanted } = (await this.#ask('GET', '/v1/scale')) as ScaleReport;
+        const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
+        if (wanted > names.length)
+          printNote(`${await this.add()} has joined: ${wanted} are wanted`);
+        else if (wanted < names.length) await this.remove(names.at(-1) as string);
+      } catch (error) {
+        // Another attempt follows. A node that is missing has been reported.
+        if (!(error instanceof KvorumError)) throw error;
+      }
+    }
+  }
+
+  /**
+   * Starts another node. Resolves with its name when it serves; its share of the keys follows.
+   * Rejects with BAD_OPTION if there are no ports for it, and with UNREACHABLE if it ends.
+   */
+  async add(): Promise<string> {
+    let number = 1;
+    while (this.#started.has(`n${number}`)) number += 1;
+    const node = this.#layout.placeOf(number);
+    rmSync(node.directory, { recursive: true, force: true });
+    makeDirectories(this.#layout.directory, [node]);
+    const others = [...this.#started.values()].map((each) => each.node);
+    const child = this.#start(node, joinFlags(node, others));
+    const end = await Promise.race([child.ready, child.ended]);
+    if (end === undefined) return node.name;
+    throw new KvorumError('UNREACHABLE', `${node.name} did not start`, 'See what it said last.');
+  }
+
+  /**
+   * Lets a node leave, then stops it and erases its data. One that has ended is given up as lost.
+   * `isConfirmed`: the user has asked for so few nodes, even if keys then lack copies. Rejects as
+   * `kvorum leave`.
+   */
+  async remove(name: string, { isConfirmed = false } = {}): Promise<void> {
+    const { child, node } = this.#started.get(name) as Started;
+    const isLost = child.hasEnded;
+    printNote(`${name} ${isLost ? 'is given up' : 'leaves: its keys move to the others'}`);
+    const leave = (force: boolean) => {
+      const query = queryOf({ lost: isLost, force });
+      return this.#askAbout(name, 'DELETE', `/v1/members/${name}${query}`);
+    };
+    let topology = await leave(false).catch((error) => {
+      if (!isConfirmed || !hasCode(error, 'CONFIRMATION_REQUIRED')) throw error;
+      printNote(`without ${name}, ${error.message}`);
+      return leave(true);
+    });
+    const isOver = () => {
+      const state = topology.members.find((member) => member.name === name)?.state;
+      return state === 'gone' || state === 'lost';
+    };
+    while (!isOver() && !this.#isStopping) {
+      await sleep(POLL_MS);
+      topology = await this.#askAbout(name, 'GET', '/v1/topology');
+    }
+    if (this.#isStopping) return;
+    this.#started.delete(name);
+    child.signal('SIGTERM');
+    await child.ended;
+    rmSync(node.directory, { recursive: true, force: true });
+    printNote(`${name} has left`);
+  }
+
+  /** Asks another node than the one that it is about. */
+  async #askAbout(name: string, method: 'GET' | 'DELETE', path: string): Promise<TopologyReport> {
+    return (await this.#ask(method, path, name)) as TopologyReport;
+  }
+
+  /** Asks a node that runs, if possible not `except`. */
+  async #ask(method: 'GET' | 'DELETE', path: string, except?: string): Promise<unknown> {
+    const others = [...this.#started.values()].filter(({ node, child }) => {
+      return node.name !== except && !child.hasEnded;
+    });
+    const asked = others[0]?.node ?? this.#layout.placeOf(numberOfNode(except ?? 'n1'));
+    const url = new URL(path, `http://${asked.httpAddress}`);
+    return await askNode({ url, method, timeoutMs: CHANGE_MS });
+  }
+
+  #start(node: DevNode, membership: readonly string[]): NodeChild {
+    const { name } = node;
+    const flags = startFlags(node, membership, this.#options);
+    const onLine = (line: string) => {
+      const isNoise = this.#isStopping || !this.#isReady || !isWarning(line);
+      if (isNoise && !this.#options.isVerbose) return;
+      printNote(`${styled('dim', `${name} |`, process.stderr)} ${line}`);
+    };
+    const child = new NodeChild({ name, flags, onLine });
+    this.#started.set(name, { node, child });
+    child.ended.then((end) => {
+      // Otherwise it was removed.
+      if (this.#started.get(name)?.child === child) this.#report(child, end);
+      const children = [...this.#started.values()].map((each) => each.child);
+      if (children.every((each) => each.hasEnded)) this.#allEnded.resolve();
+    });
+    return child;
+  }
+
+  #stopOnSignals(): () => void {
+    const signalAll = (signal: NodeJS.Signals) => {
+      for (const { child } of this.#started.values()) child.signal(signal);
+    };
+    return onStopSignals({
+      onStop: () => {
+        this.#isStopping = true;
+        signalAll('SIGTERM');
+        setTimeout(signalAll, STOP_MS, 'SIGKILL').unref();
+      },
+      onSecond: () => signalAll('SIGKILL'),
+    });
+  }
+
+  #report(child: NodeChild, end: ChildEnd): void {
+    if (this.#isStopping) return;
+    const how = end.signal === null ? `exit code ${end.code}` : `signal ${end.signal}`;
+    const others = [...this.#started.values()].filter((each) => !each.child.hasEnded).length;
+    const error = styled(['red', 'bold'], 'error', process.stderr);
+    printNote(`${error} node ${child.name} ended with ${how}; ${others} go on`);
+    // Who is killed outright has said nothing about it.
+    const lines = end.signal === 'SIGKILL' ? [] : child.lastLines;
+    if (lines.length > 0) printNote('  It said last:');
+    for (const line of lines) printNote(`  ${line}`);
+    printNote('  fix:  to have it back, with its data, run this in another terminal:');
+    printNote(`        kvorum start ${child.flags.map(asShellWord).join(' ')}`);
+  }
+}
+
+/**
+ * Rejects as `kvorum start` does when the settings of the nodes that begin are wrong. Resolves with
+ * the id of the cluster that they would begin.
+ */
+export async function checkSettings(found: FoundNodes, options: DevOptions): Promise<ClusterId> {
+  const [node] = found.nodes as readonly [DevNode];
+  const words = startFlags(node, flagsAmong(found, node), options);
+  const command = addSettingFlags(new Command().option('--config <file>'));
+  const flags = command.parse(words, { from: 'user' }).opts();
+  return (await readNodeConfig(flags, {})).topology.clusterId;
+}
+
+/** The arguments of `kvorum start`; `membership` are those that tell the node its cluster. */
+function startFlags(
+  { name, directory }: DevNode,
+  membership: readonly string[],
+  { config, memory, scale, sizeLimit = {} }: DevOptions,
+): string[] {
+  return [
+    ...['--node-id', name, '--data', directory, '--cluster-name', DEV_NAME, ...membership],
+    ...(memory === undefined ? [] : ['--memory', memory]),
+    ...(config === undefined ? [] : ['--config', config]),
+    ...(scale === undefined ? [] : ['--scale', scale]),
+    ...Object.entries(sizeLimit).flatMap(([name, value]) =>
+      value === undefined ? [] : [`--${name}`, value],
+    ),
+  ];
+}
+
+function flagsAmong({ nodes, haveTopology }: FoundNodes, node: DevNode): string[] {
+  return haveTopology ? joinFlags(node, nodes) : ['--cluster', clusterFlag(nodes)];
+}
+
+function asShellWord(text: string): string {
+  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+/** Flags of a node that knows its cluster from its directory, or from the others. */
+function joinFlags(node: DevNode, nodes: readonly DevNode[]): string[] {
+  const { clientAddress, dataCenter, httpAddress, peerAddress } = node;
+  const others = nodes.filter(({ name }) => name !== node.name).map((each) => each.httpAddress);
+  return [
+    ...['--listen', clientAddress, '--http', httpAddress, '--peer', peerAddress],
+    ...(dataCenter === undefined ? [] : ['--dc', dataCenter]),
+    ...(others.length === 0 ? [] : ['--join', others.join(',')]),
+  ];
+}
+
+function isWarning(line: string): boolean {
+  // A line that is not JSON comes from Node.js and not from our log, so it matters.
+  return !line.startsWith('{"level":"info"');
+}

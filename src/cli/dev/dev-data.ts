@@ -1,0 +1,118 @@
+// What an earlier `kvorum dev` left: the nodes of its cluster, which go on in the next one.
+//
+//   no node has joined or left since   its nodes are those that have directories
+//   otherwise                          the latest topology in any directory names them
+//
+// The ports may be others than last time. A node that moves tells its cluster, but here all nodes
+// move at once and would not find each other. So their addresses are replaced in the directories
+// before they start.
+
+import { existsSync } from 'node:fs';
+import { hasCode } from '../../base/errors.ts';
+import type { ClusterId } from '../../base/ids.ts';
+import { badOption } from '../../config/bad-option.ts';
+import { openNodeDisk } from '../../host/node-disk.ts';
+import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
+import { type AgreedTopology, type ClusterMember, isPresent } from '../../topology/topology.ts';
+import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
+import { type DevLayout, type DevNode, NODES_MAX, numberOfNode, numbersIn } from './dev-layout.ts';
+
+/** The data center of nodes for which none is given. */
+const USUAL_PLACE = 'dc1';
+
+export interface FoundNodes {
+  readonly nodes: readonly DevNode[];
+  /** Whether the nodes know each other from their directories, and need no list of members. */
+  readonly haveTopology: boolean;
+}
+
+/**
+ * The nodes that have data. Rejects with DIRECTORY_LOCKED if one of them runs, and with the errors
+ * of a damaged directory. `layoutFor` makes the layout for another number of nodes.
+ */
+export async function foundNodes(
+  directory: string,
+  layoutFor: (count: number) => DevLayout,
+): Promise<FoundNodes> {
+  const numbers = numbersIn(directory);
+  const { nodes, placeOf } = layoutFor(numbers.at(-1) ?? 1);
+  if (numbers.length === 0) return { nodes: [], haveTopology: false };
+  const found = await Promise.all(numbers.map((number) => topologyIn(placeOf(number).directory)));
+  const latest = found.reduce((a, b) => ((b?.epoch ?? 0) > (a?.epoch ?? 0) ? b : a));
+  if (latest === undefined) return { nodes, haveTopology: false };
+  const members = latest.members.filter(isPresent);
+  const isOnePlace = members.every(({ dataCenter }) => dataCenter === USUAL_PLACE);
+  const present = members.map(({ name, dataCenter }) => {
+    return { ...placeOf(numberOfNode(name)), dataCenter: isOnePlace ? undefined : dataCenter };
+  });
+  await Promise.all(numbers.map((number) => moveTo(placeOf, placeOf(number).directory)));
+  return { nodes: present, haveTopology: true };
+}
+
+/**
+ * Adds the last nodes of a list whose directories were deleted, so that they are rebuilt. The
+ * cluster id in the other directories tells how many nodes the list had; `clusterIdOf` computes it
+ * for a list of nodes.
+ */
+export async function withDeletedNodes(
+  found: FoundNodes,
+  layoutFor: (count: number) => DevLayout,
+  clusterIdOf: (nodes: readonly DevNode[]) => Promise<ClusterId>,
+): Promise<FoundNodes> {
+  const last = found.nodes.at(-1);
+  if (found.haveTopology || last === undefined) return found;
+  const identity = await readIdentity(await openNodeDisk(last.directory));
+  for (let count = found.nodes.length; identity !== undefined && count <= NODES_MAX; count++) {
+    try {
+      const { nodes } = layoutFor(count);
+      if ((await clusterIdOf(nodes)) === identity.clusterId) return { ...found, nodes };
+    } catch (error) {
+      // The ports or the settings do not suit so many nodes.
+      if (!hasCode(error, 'BAD_OPTION')) throw error;
+    }
+  }
+  return found;
+}
+
+/**
+ * Nodes that know each other by their list must have the one with which they began. Rejects with
+ * BAD_OPTION before any of them starts.
+ */
+export async function refuseOthers(nodes: readonly DevNode[], clusterId: ClusterId): Promise<void> {
+  for (const { directory } of nodes) {
+    if (!existsSync(directory)) continue;
+    const identity = await readIdentity(await openNodeDisk(directory));
+    if (identity === undefined || identity.clusterId === clusterId) continue;
+    const why = `${directory} is of a cluster that began with another --dcs or --config`;
+    throw badOption(
+      why,
+      'Start it with the --dcs and --config that it began with, or name another --data.',
+    );
+  }
+}
+
+async function topologyIn(directory: string): Promise<AgreedTopology | undefined> {
+  const identity = await readIdentity(await openNodeDisk(directory));
+  return identity?.topology && decodeTopology(identity.topology);
+}
+
+/** Replaces the addresses of all members in the directory of one. */
+async function moveTo(placeOf: DevLayout['placeOf'], directory: string): Promise<void> {
+  const disk = await openNodeDisk(directory);
+  const lock = await disk.lock();
+  try {
+    const identity = await readIdentity(disk);
+    if (identity?.topology === undefined) return;
+    const topology = decodeTopology(identity.topology);
+    const members = topology.members.map((member): ClusterMember => {
+      if (!isPresent(member)) return member;
+      const { clientAddress, httpAddress, peerAddress } = placeOf(numberOfNode(member.name));
+      return { ...member, clientAddress, httpAddress, peerAddress };
+    });
+    const moved = encodeTopology({ ...topology, members });
+    if (!moved.equals(identity.topology))
+      await writeIdentity(disk, { ...identity, topology: moved });
+  } finally {
+    await lock.release();
+  }
+}

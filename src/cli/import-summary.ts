@@ -1,0 +1,96 @@
+// Prints the result of an import, as text or as JSON.
+
+import { durationText, keysText, numberText } from '../admin/progress.ts';
+import type { ImportPlan } from '../admin/transfer/import-plan.ts';
+import type { ImportReport } from '../admin/transfer/import-report.ts';
+import type { SourceContent } from '../admin/transfer/source-content.ts';
+import type { Surplus } from '../admin/transfer/surplus-keys.ts';
+import { printData, printJson } from './output.ts';
+
+const OUTCOMES: Readonly<Record<keyof ImportReport['counts'], string>> = {
+  written: 'written',
+  same: 'were there with the same value',
+  kept: 'were there with another value or expiry, and stay (--overwrite replaces them)',
+  expired: 'had expired',
+  skipped: 'left out: Kvorum cannot hold them',
+};
+
+export interface Summary {
+  readonly content: SourceContent;
+  readonly plan: ImportPlan;
+  /** Undefined if the target was not compared with the source. */
+  readonly surplus: Surplus | undefined;
+  readonly isMirror: boolean;
+  readonly isJson: boolean;
+}
+
+export interface Result {
+  readonly report: ImportReport;
+  readonly libraries: readonly string[];
+  readonly seconds: number;
+}
+
+export function printResult(summary: Summary, { report, libraries, seconds }: Result): void {
+  const { content, surplus, isMirror } = summary;
+  if (summary.isJson) {
+    printJson({
+      ...report.counts,
+      functions: libraries.length,
+      leftOut: { ...report.skipped.counts(), ...content.omissions.counts() },
+      ...(surplus && { [isMirror ? 'deleted' : 'remaining']: surplus.keys.count }),
+      seconds: Number(seconds.toFixed(3)),
+    });
+    return;
+  }
+  const lines = [`${keysText(report.done)} in ${durationText(seconds)}`];
+  for (const [outcome, count] of Object.entries(report.counts)) {
+    if (count > 0)
+      lines.push(`  ${numberText(count)} ${OUTCOMES[outcome as keyof typeof OUTCOMES]}`);
+  }
+  lines.push(...report.skipped.lines().map((line) => `    ${line}`));
+  if (libraries.length > 0) lines.push(`Function libraries: ${libraries.join(', ')}`);
+  lines.push(...section('Not imported:', content.omissions.lines()));
+  lines.push(...surplusLines(summary, isMirror ? 'Deleted' : 'Remaining'));
+  printData(`${lines.join('\n')}\n`);
+}
+
+export function printDryRun(summary: Summary): void {
+  const { content, plan, surplus, isMirror } = summary;
+  const libraries = [...content.libraries.keys()];
+  if (summary.isJson) {
+    printJson({
+      keyspaces: Object.fromEntries(plan.counts),
+      unsupported: { ...plan.misfits.counts(), ...content.omissions.counts() },
+      functions: libraries.length,
+      ...(surplus && { [isMirror ? 'deleted' : 'remaining']: surplus.keys.count }),
+    });
+    return;
+  }
+  const keys = numberText(plan.importable + plan.misfits.count);
+  const lines = [`${content.name} has ${keys} keys; nothing was written`];
+  for (const [keyspace, count] of plan.counts) {
+    lines.push(`  ${numberText(count)} for keyspace ${plan.destinationOf(keyspace)}`);
+  }
+  const omitted = [...plan.misfits.lines(), ...content.omissions.lines()];
+  if (omitted.length > 0) lines.push(`  cannot be held: ${omitted.join(', ')}`);
+  if (libraries.length > 0) lines.push(`Function libraries: ${libraries.join(', ')}`);
+  lines.push(...surplusLines(summary, isMirror ? 'Would be deleted' : 'Would remain'));
+  printData(`${lines.join('\n')}\n`);
+}
+
+function surplusLines({ plan, surplus, isMirror }: Summary, fate: string): string[] {
+  if (surplus === undefined) return [];
+  const count = `${surplus.hasMore ? 'at least ' : ''}${keysText(surplus.keys.count)}`;
+  const advice = isMirror ? '' : ' (--mirror deletes them)';
+  const untouched = (plan.targetKeyspaces ?? [])
+    .filter(({ name, keys }) => keys > 0 && !plan.sources.has(name))
+    .map(({ name, keys }) => `keyspace ${name}: ${keysText(keys)}`);
+  return [
+    ...section(`${fate}: ${count} that the source does not have${advice}`, surplus.keys.lines()),
+    ...section('Untouched, because the source has no key for them:', untouched),
+  ];
+}
+
+function section(title: string, lines: readonly string[]): string[] {
+  return lines.length === 0 ? [] : [title, ...lines.map((line) => `  ${line}`)];
+}

@@ -1,0 +1,367 @@
+// Reads a configuration file in TOML and checks it against the schema. An unknown key is an error
+// that suggests the nearest known one, because ignoring a setting silently would be worse than
+// refusing it.
+//
+// This file is loaded only if a configuration file is used, because loading the schema library
+// takes 0.1 seconds.
+
+import { parse, TomlError } from 'smol-toml';
+import { Value } from 'typebox/value';
+import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
+import { badOption } from './bad-option.ts';
+import { didYouMean, faultsIn, nearestName, throwFaults } from './config-errors.ts';
+import { type ConfigFile, ConfigSchema } from './config-schema.ts';
+import { NODE_SETTINGS, nameFrom, pathFrom, settingMeant } from './node-setting.ts';
+import { adviseOnRedisSetting } from './redis-settings.ts';
+import { characterName, isSameKey, lineOfValue, readTextFile, type TomlPath } from './text-file.ts';
+
+/** A configuration and the locations of its values. */
+export interface ReadConfig {
+  /** The configuration without its faulty values. */
+  readonly config: ConfigFile;
+  readonly faults: readonly KvorumError[];
+  /** The location of a value, or of the table that lacks it: `kvorum.toml:12`. */
+  readonly at: (...path: TomlPath) => string;
+}
+
+/** Throws BAD_OPTION if the file is not TOML, or IO_ERROR if it cannot be read. */
+export function readConfigFile(path: string): ReadConfig {
+  const text = textOf(path);
+  if (text.trim() === '') {
+    const fix = 'Write settings into it (kvorum start --help), or start without --config.';
+    throw badOption(`${path} is empty`, fix);
+  }
+  const at = (...keys: TomlPath) => `${path}:${lineOfValue(text, keys)}`;
+  const faults: KvorumError[] = [];
+  const config = fitted(parseToml(path, text), ConfigSchema, { path: [], at, faults });
+  const errors = Value.Errors(ConfigSchema, config);
+  faults.push(...byValue(errors).map((each) => schemaError(each, at)));
+  const wrong = errors.filter(({ keyword }) => keyword !== 'required').map(pathOf);
+  return {
+    config: errors.length === 0 ? (config as ConfigFile) : withoutFaulty(config, wrong),
+    at,
+    faults,
+  };
+}
+
+/**
+ * Removes faulty values. Missing required values become blank, so that the rest of their table can
+ * be checked.
+ */
+function withoutFaulty(config: unknown, wrong: readonly TomlPath[]): ConfigFile {
+  for (const path of wrong) {
+    const parents = path.slice(0, -1);
+    const table = parents.reduce<unknown>((inner, key) => Object(inner)[key], config);
+    Reflect.deleteProperty(Object(table), path.at(-1) ?? '');
+  }
+  const { members, keyspaces, ...settings } = config as ConfigFile;
+  return {
+    ...settings,
+    ...(members && { members: Array.from(members, (each) => ({ ...NO_MEMBER, ...each })) }),
+    ...(keyspaces && { keyspaces: Array.from(keyspaces, (each) => ({ ...NO_KEYSPACE, ...each })) }),
+  };
+}
+
+const NO_MEMBER = { name: '', listen: '' };
+const NO_KEYSPACE = { number: -1, name: '' };
+
+function textOf(path: string): string {
+  try {
+    return readTextFile(path).text;
+  } catch (error) {
+    if (hasCode(error, 'BAD_OPTION')) throw error;
+    const why = `cannot read the configuration file ${path}: ${messageOf(error)}`;
+    throw new KvorumError('IO_ERROR', why, 'Check the path, and who may read it.', error);
+  }
+}
+
+const KEY_AND_VALUE = /^\s*[\w-]+\s*[=:]/;
+
+/**
+ * Parses the text. A faulty line is reported and skipped, so that the lines after it are checked
+ * too.
+ */
+function parseToml(path: string, text: string): unknown {
+  const lines = text.split('\n');
+  const faults: KvorumError[] = [];
+  for (;;) {
+    try {
+      const parsed = parse(lines.join('\n'));
+      throwFaults(faults);
+      return parsed;
+    } catch (error) {
+      if (!(error instanceof TomlError)) throw error;
+      faults.push(tomlError(path, text, error));
+      if (!KEY_AND_VALUE.test(lines[error.line - 1] ?? '')) throwFaults(faults);
+      lines[error.line - 1] = '';
+    }
+  }
+}
+
+type SchemaError = ReturnType<typeof Value.Errors>[number];
+
+function pathOf({ instancePath }: SchemaError): TomlPath {
+  const keys = instancePath.split('/').slice(1);
+  return keys.map((key) => (/^\d+$/.test(key) ? Number(key) : key));
+}
+
+/**
+ * The errors of each value together: one that may have several forms has an error for each. What is
+ * wrong within a table makes no error of the table.
+ */
+function byValue(errors: readonly SchemaError[]): [SchemaError, ...SchemaError[]][] {
+  const groups = new Map<string, [SchemaError, ...SchemaError[]]>();
+  for (const error of errors) {
+    const path = error.instancePath;
+    if (error.keyword === 'anyOf') continue;
+    if (errors.some(({ instancePath: other }) => other.startsWith(`${path}/`))) continue;
+    const group = groups.get(path);
+    if (group === undefined) groups.set(path, [error]);
+    else group.push(error);
+  }
+  return [...groups.values()];
+}
+
+function schemaError(forms: [SchemaError, ...SchemaError[]], at: Placed['at']): KvorumError {
+  const path = pathOf(forms[0]);
+  const place = pathText(path);
+  const { requiredProperties, type } = forms[0].params as Readonly<Record<string, string[]>>;
+  if (requiredProperties !== undefined) {
+    const why = `${place} of ${at(...path)} lacks ${requiredProperties.join(', ')}`;
+    return badOption(why, `Add it: ${requiredProperties[0]} = …`);
+  }
+  const isTable = String(type) === (path.length === 1 ? 'array' : 'object') && path.length <= 2;
+  if (isTable && forms.length === 1) {
+    const fix = `Begin each of them with [[${path[0]}]], two brackets.`;
+    return badOption(`${path[0]} in ${at(...path)} is no list of tables`, fix);
+  }
+  // Numbers and words such as true are taken for texts wherever a text is wanted.
+  const isText = forms.some(({ params }) => Object(params).type === 'string');
+  const plain = forms.filter(({ params }) => !/number|boolean/.test(Object(params).type));
+  const must = (isText ? plain : forms).map(formText).join(', or ');
+  return badOption(`${place} in ${at(...path)} must be ${must}`, 'Correct the value in the file.');
+}
+
+const TYPE_TEXTS: Readonly<Record<string, string>> = {
+  string: 'a text in quotes',
+  integer: 'a whole number',
+  number: 'a number',
+  boolean: 'true or false',
+  object: 'a table',
+  array: 'a list',
+};
+
+/** What a value must be, as the words after "must be". */
+function formText({ keyword, message, params }: SchemaError): string {
+  const { allowedValues, type } = params as Readonly<Record<string, string[]>>;
+  if (allowedValues !== undefined) return `one of: ${allowedValues.join(', ')}`;
+  if (keyword === 'minLength' || keyword === 'minItems') return 'longer than nothing';
+  return TYPE_TEXTS[String(type)] ?? message.replace(/^must be /, '');
+}
+
+/** The path as people write it: `members[2].capacity`. */
+export function pathText(path: TomlPath): string {
+  return path.reduce<string>((place, key) => {
+    if (typeof key === 'number') return `${place}[${key}]`;
+    return place === '' ? key : `${place}.${key}`;
+  }, '');
+}
+
+/** A value's path and its location in the file. */
+export interface Placed {
+  readonly path: TomlPath;
+  /** The location for messages: `kvorum.toml:12`. */
+  readonly at: (...path: TomlPath) => string;
+  /** The errors that were found so far. */
+  readonly faults: KvorumError[];
+}
+
+/** The parts of JSON Schema that are used here. */
+interface SchemaNode {
+  readonly type?: string;
+  readonly properties?: object;
+  readonly patternProperties?: object;
+  readonly items?: object;
+  readonly anyOf?: readonly object[];
+  readonly enum?: readonly unknown[];
+  /** Marks a text that is taken exactly as written. */
+  readonly holds?: 'name' | 'path';
+}
+
+const NUMBER = /^\s*[+-]?\d+(\.\d+)?\s*$/;
+
+/**
+ * Converts a value to the spelling of the schema: `Node_ID` to node-id, "Fast Write" to fast-write,
+ * "3" to 3. Ambiguous values are left for the schema to refuse. Unknown and repeated keys, and
+ * names with invisible or misleading characters, are reported as errors.
+ */
+export function fitted(value: unknown, schema: SchemaNode, place: Placed): unknown {
+  if (Array.isArray(value)) {
+    const { items } = schema;
+    if (items === undefined) return value;
+    return value.map((each, index) => fitted(each, items, below(place, index)));
+  }
+  if (typeof value === 'string') return fittedText(value, schema, place);
+  // Checked as a text, so that the error for `ttl = 30` says what it lacks: a unit.
+  if (typeof value === 'number' && schema.type === 'string') return String(value);
+  if (typeof value !== 'object' || value === null) return value;
+  if (schema.anyOf !== undefined) {
+    const table = schema.anyOf.find((each: SchemaNode) => each.type === 'object');
+    return table === undefined ? value : fitted(value, table, place);
+  }
+  if (schema.properties !== undefined) return fittedTable(value, schema.properties, place);
+  const [each] = Object.values(schema.patternProperties ?? {});
+  if (each === undefined) return value;
+  const entries = Object.entries(value).map(([name, inner]) => {
+    const own = below(place, name);
+    const from = `${name} in ${place.at(...own.path)}`;
+    return [nameFrom({ value: name, from }), fitted(inner, each, own)];
+  });
+  return Object.fromEntries(entries);
+}
+
+function fittedTable(value: object, properties: object, place: Placed): object {
+  const fit = new Map<string, unknown>();
+  const known = Object.entries(properties);
+  for (const [key, inner] of Object.entries(value)) {
+    const own = below(place, key);
+    const [name, schema] = known.find(([each]) => isSameKey(each, key)) ?? [];
+    if (name === undefined) {
+      place.faults.push(unknownKey(key, inner, { known: Object.keys(properties), ...own }));
+    } else if (fit.has(name)) {
+      const why = `${place.at(...own.path)}: ${name} is given twice, once as ${key}`;
+      place.faults.push(badOption(why, 'Keep one of the two.'));
+    } else {
+      fit.set(name, inner);
+      try {
+        fit.set(name, fitted(inner, schema, own));
+      } catch (error) {
+        place.faults.push(...faultsIn(error));
+      }
+    }
+  }
+  return Object.fromEntries(fit);
+}
+
+function fittedText(value: string, schema: SchemaNode, { path, at }: Placed): unknown {
+  const setting = { value, from: `${path.at(-1)} in ${at(...path)}` };
+  if (schema.holds === 'name') return nameFrom(setting);
+  if (schema.holds === 'path') return pathFrom(setting);
+  const forms: readonly SchemaNode[] = schema.anyOf ?? [schema];
+  if (forms.some(({ type }) => type === 'string')) return value;
+  for (const form of forms) {
+    const choice = form.enum?.find((each) => isSameKey(String(each), value));
+    if (choice !== undefined) return choice;
+    if (form.type !== 'object' && NUMBER.test(value)) return Number(value);
+  }
+  return value;
+}
+
+interface UnknownKey extends Placed {
+  readonly known: readonly string[];
+}
+
+function unknownKey(key: string, value: unknown, { path, at, known }: UnknownKey): KvorumError {
+  const why = `unknown key "${pathText(path)}" in ${at(...path)}`;
+  const setting = NODE_SETTINGS.find((name) => isSameKey(name, key));
+  if (setting !== undefined) {
+    const fix = `${setting} is a setting of the node: write it above the first [[table]].`;
+    return badOption(why, fix);
+  }
+  const lists = ['keyspaces', 'members'] as const;
+  const list = lists.find((each) => {
+    return Object.keys(ConfigSchema.properties[each].items.properties).includes(key);
+  });
+  // `name` and `listen` are keys of a member, and at the top somebody means this node.
+  if (list !== undefined && settingMeant(key) === undefined) {
+    return badOption(why, `${key} is a key of ${list}: write it below a line [[${list}]].`);
+  }
+  if (path.length > 1) return badOption(why, didYouMean(key, known));
+  const advice = adviseOnRedisSetting(key);
+  if (advice !== undefined) return badOption(why, advice);
+  const meant = settingMeant(key) ?? nearestName(key, known);
+  if (meant !== undefined) return badOption(why, `Did you mean ${meant}?`);
+  if (typeof value !== 'object') return badOption(why, 'kvorum start --help lists all settings.');
+  const fix = `Settings of the node stand above all tables: leave the line [${key}] out.`;
+  return badOption(why, fix);
+}
+
+function below({ path, ...file }: Placed, key: string | number): Placed {
+  return { path: [...path, key], ...file };
+}
+
+const QUOTES = /[\u2018-\u201F\u00AB\u00BB\u2039\u203A\u2032\u2033\u0060\u00B4\uFF02\uFF07]/;
+/** A value without quotes, `listen = 127.0.0.1:7001`, with or without a comment. */
+const BARE_VALUE = /^\s*([\w-]+)\s*=\s*([^"'#[{\s][^"'#]*?)\s*(?:#.*)?$/;
+/** As in YAML, or with a space alone as in redis.conf. */
+const NO_EQUALS = /^\s*([a-z][\w-]*)(?:\s*:\s*|\s+(?![\s=]))(.*?)\s*$/i;
+
+/**
+ * Converts an error of the TOML parser into a BAD_OPTION that people understand without knowing
+ * TOML: it names the line, what is wrong in it, and the correct line.
+ */
+export function tomlError(path: string, text: string, error: unknown) {
+  const [said = ''] = messageOf(error).split('\n');
+  const { line = 0, column = 0 } = error as { readonly line?: number; readonly column?: number };
+  const content = text.split('\n')[line - 1] ?? '';
+  const { why = said, fix } = causeOf(content, column - 1, said);
+  return badOption(`${path} is not TOML, line ${line}: ${why}`, fix, error);
+}
+
+interface Cause {
+  /** The correction; undefined if only the message of the parser is known. */
+  readonly why?: string;
+  readonly fix: string;
+}
+
+function causeOf(line: string, index: number, said: string): Cause {
+  if (/^\s*```/.test(line)) {
+    const fix = 'Remove the line: it is of the page that the text was copied from.';
+    return { why: 'a fence of Markdown', fix };
+  }
+  const character = String.fromCodePoint(line.codePointAt(index) ?? 0);
+  if (QUOTES.test(character)) {
+    const fix = 'Write straight quotes: "…". Word processors and chats replace them.';
+    return { why: `column ${index + 1} has ${characterName(character)} for a quote`, fix };
+  }
+  if (character > '~') {
+    const why = `column ${index + 1} has ${characterName(character)}`;
+    return { why, fix: 'Type that place anew, with ordinary spaces and straight quotes.' };
+  }
+  if (/redefin/.test(said)) {
+    const fix = 'Keep one of them. Each member and each keyspace begins with [[…]], two brackets.';
+    return { why: 'it stands in the file twice', fix };
+  }
+  if (/control characters/.test(said)) {
+    return { why: 'a quote is not closed', fix: 'End the text with the quote that begins it.' };
+  }
+  if (/escape/.test(said)) {
+    return { why: 'a backslash in "…"', fix: "Write paths with it in single quotes: 'C:\\data'." };
+  }
+  if (/^\s*(;|\/\/)/.test(line)) {
+    return { why: 'a comment begins with #', fix: 'Write # before it.' };
+  }
+  if (/^\s*\{/.test(line)) {
+    const fix = 'Write one setting a line, without braces: node-id = "n1"';
+    return { why: 'it looks like JSON', fix };
+  }
+  if (/,\s*$/.test(line) && /end-of-line/.test(said)) {
+    return { why: 'a comma ends the line', fix: 'Leave it out.' };
+  }
+  const [, key, value = ''] = BARE_VALUE.exec(line) ?? [];
+  if (key !== undefined) {
+    return { why: 'text stands in quotes', fix: `Write ${key} = ${valueText(value)}` };
+  }
+  const [, name, after = ''] = NO_EQUALS.exec(line) ?? [];
+  if (name !== undefined) {
+    const fix = `Write ${name} = ${after === '' ? '…' : valueText(after)}`;
+    return { why: '"=" stands between name and value', fix };
+  }
+  return { fix: 'Correct the line; text stands in quotes, tables in [[two brackets]].' };
+}
+
+/** A value as TOML has it. */
+function valueText(value: string): string {
+  if (/^(true|false)$/i.test(value)) return value.toLowerCase();
+  return /^["'[{]|^[+-]?\d+(\.\d+)?$/.test(value) ? value : `"${value}"`;
+}

@@ -1,0 +1,286 @@
+// The keyspaces of a node: those in its configuration file, and the built-in ones that the file
+// does not define itself. Impossible definitions are refused before the node starts.
+
+import { dirname, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type { KeyspaceNumber } from '../base/ids.ts';
+import { BUILT_IN_FUNCTIONS } from '../merge/built-in-functions.ts';
+import { LIMIT_MS_DEFAULT, type MergeRule } from '../merge/merge-function.ts';
+import {
+  COPIES_MAX,
+  type ConflictRule,
+  type Copies,
+  DATABASES,
+  DEFAULT_KEYSPACE,
+  type Keyspace,
+  type ObjectLimits,
+  PRESETS,
+  SIBLINGS_KEYSPACE,
+} from '../protocol/keyspace.ts';
+import type { SizeLimit } from '../protocol/size-limit.ts';
+import { badOption } from './bad-option.ts';
+import { allOf, didYouMean, eachOf } from './config-errors.ts';
+import type { ReadConfig } from './config-file.ts';
+import type { KeyspaceTable } from './config-schema.ts';
+import { byteSize, durationMs } from './node-setting.ts';
+import { parseSizeLimit, SIZE_LIMIT_SETTINGS } from './size-limit-config.ts';
+import { isSameKey } from './text-file.ts';
+
+/** A name begins with a letter, because digits are the number of a keyspace. */
+const NAME = /^[A-Za-z][A-Za-z0-9_.-]{0,63}$/;
+
+const MIB = 1024 ** 2;
+const OBJECT_BYTES_MIN = MIB;
+/**
+ * Limit for N times the size of an object. N coordinators may each add siblings up to the object
+ * limit at the same time, and the merged object must fit into a frame of 24 MiB. With the rule
+ * `latest` only one value remains.
+ */
+const OBJECT_BYTES_OF_ALL_COPIES = 21 * MIB;
+
+/**
+ * The built-in keyspaces, ordered by number. A file that defines the number or the name of one
+ * replaces it. They have the copies and data centers of the default keyspace, so adding or removing
+ * them moves no keys, and nodes with and without them can form a cluster.
+ */
+const BUILT_IN: readonly KeyspaceTable[] = [
+  { number: SIBLINGS_KEYSPACE.number, name: SIBLINGS_KEYSPACE.name, 'conflict-rule': 'siblings' },
+];
+
+/** The source of the keyspaces, so that errors can name the line. */
+export interface KeyspaceSource {
+  /** Path of the file; modules are relative to it. */
+  readonly path: string;
+  readonly at: ReadConfig['at'];
+}
+
+/** Throws BAD_OPTION. */
+export function keyspacesOf(tables: readonly KeyspaceTable[], source: KeyspaceSource): Keyspace[] {
+  const { path, at } = source;
+  const keyspaces = eachOf(tables, (table, index) => {
+    return keyspaceOf(table, path, (key) => {
+      const place = key === undefined ? at('keyspaces', index) : at('keyspaces', index, key);
+      return `${place}: keyspace "${table.name}"`;
+    });
+  });
+  const first = keyspaces.find(({ number }) => number === 0);
+  if (first === undefined) keyspaces.push(DEFAULT_KEYSPACE);
+  const numbers = new Set<number>();
+  const names = new Set<string>();
+  for (const [index, { number, name }] of keyspaces.entries()) {
+    if (numbers.has(number) || names.has(name)) {
+      const place = at('keyspaces', Math.min(index, tables.length - 1));
+      const why = `${place}: keyspace ${number} ("${name}") repeats a number or a name`;
+      throw badOption(why, 'Give each keyspace its own; number 0 named "default" exists always.');
+    }
+    numbers.add(number);
+    names.add(name);
+  }
+  const { n, copies = n, r, w } = first ?? DEFAULT_KEYSPACE;
+  for (const table of BUILT_IN) {
+    if (numbers.has(table.number) || names.has(table.name)) continue;
+    keyspaces.push(
+      keyspaceOf({ ...table, n: copies, r, w }, path, () => `keyspace "${table.name}"`),
+    );
+    numbers.add(table.number);
+  }
+  const usual = { number: 0, name: 'database', n: copies, r, w };
+  const database = keyspaceOf(usual, path, () => 'databases that no table defines');
+  for (let number = 1 as KeyspaceNumber; number < DATABASES; number++) {
+    if (!numbers.has(number)) keyspaces.push({ ...database, number, name: String(number) });
+  }
+  return keyspaces.sort((a, b) => a.number - b.number);
+}
+
+/** The name and location of a keyspace, or of one of its keys, for messages. */
+type Where = (key?: keyof KeyspaceTable) => string;
+
+function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace {
+  const { number, ttl } = table;
+  const {
+    copies,
+    conflicts,
+    consistency: _,
+    sizeLimit,
+    ...others
+  } = allOf({
+    name: () => keyspaceName(table.name, where),
+    copies: () => copiesOf(table, where),
+    conflicts: () => conflictsOf(table, where, path),
+    ttlMs: () => {
+      const isNever = ttl === undefined || ttl.toLowerCase() === 'never';
+      return isNever ? 0 : durationMs(ttl, `${where('ttl')}: ttl`);
+    },
+    limits: () => limitsOf(table, copiesOf(table, where).n, where),
+    sizeLimit: () => sizeLimitOf(table, where),
+    consistency: () => refuseForLinearizable(table, where),
+  });
+  const isLinearizable = table.consistency === 'linearizable';
+  return {
+    number: number as KeyspaceNumber,
+    ...copies,
+    ...conflicts,
+    ...others,
+    ...(sizeLimit && { sizeLimit }),
+    isLinearizable,
+    isSloppy: !isLinearizable && (table.quorum ?? 'sloppy') === 'sloppy',
+    durability: table.durability ?? DEFAULT_KEYSPACE.durability,
+  };
+}
+
+/** Settings that would weaken what a linearizable keyspace promises. */
+function refuseForLinearizable(table: KeyspaceTable, where: Where): void {
+  if (table.consistency !== 'linearizable') return;
+  const { durability, merge, preset, quorum, r, w } = table;
+  const rule = table['conflict-rule'];
+  const weaker = {
+    ...{ preset, r, w, merge },
+    'conflict-rule': rule === 'latest' ? undefined : rule,
+    quorum: quorum === 'strict' ? undefined : quorum,
+    durability: durability === 'fsync' ? undefined : durability,
+  };
+  const keys = Object.keys(weaker) as (keyof typeof weaker)[];
+  eachOf(keys, (key) => {
+    if (weaker[key] === undefined) return;
+    const why = `${where(key)} has ${key} = "${weaker[key]}" and consistency = "linearizable"`;
+    throw badOption(why, `Leave ${key} out: most copies must agree, durably, on every request.`);
+  });
+}
+
+/** Undefined if the keyspace has no limit of its own. */
+function sizeLimitOf(table: KeyspaceTable, where: Where): SizeLimit | undefined {
+  const given = SIZE_LIMIT_SETTINGS.filter((key) => table[key] !== undefined);
+  const [first] = given;
+  if (first === undefined) return undefined;
+  if (first !== 'maxmemory') {
+    const fix = 'Add maxmemory = "1gb" to the keyspace; or for the databases, move it to the top.';
+    throw badOption(`${where(first)} has ${first} but no maxmemory`, fix);
+  }
+  const settingOf = (key: (typeof given)[number]) => {
+    return [key, { value: String(table[key]).trim(), from: `${where(key)}: ${key}` }] as const;
+  };
+  const limit = parseSizeLimit(new Map(given.map(settingOf)));
+  if (table.consistency !== 'linearizable' || limit.policy === 'noeviction') return limit;
+  const why = `has maxmemory-policy = "${limit.policy}" and consistency = "linearizable"`;
+  const fix = 'Leave maxmemory-policy out: an evicted lock would have two owners.';
+  throw badOption(`${where('maxmemory-policy')} ${why}`, fix);
+}
+
+function keyspaceName(name: string, where: Where): string {
+  if (NAME.test(name)) return name;
+  const fix = 'Begin with a letter; then letters, digits, "-", "_" and ".", at most 64.';
+  throw badOption(`${where('name')} cannot be called so`, fix);
+}
+
+function copiesOf(table: KeyspaceTable, where: Where): Pick<Keyspace, 'n' | 'copies' | 'r' | 'w'> {
+  const { n = DEFAULT_KEYSPACE.n } = table;
+  const copies = typeof n === 'number' ? undefined : n;
+  const usual = PRESETS[table.preset ?? 'quorum'](typeof n === 'number' ? n : sumOf(n));
+  const levels = { n: usual.n, r: table.r ?? usual.r, w: table.w ?? usual.w };
+  if (levels.n < 1 || levels.n > COPIES_MAX) {
+    const why = `${where('n')} has ${levels.n} copies in all its data centers together`;
+    throw badOption(why, `Ask for 1 to ${COPIES_MAX}: more copies serve nobody.`);
+  }
+  eachOf(['r', 'w'] as const, (letter) => {
+    const level = levels[letter];
+    if (typeof level === 'string' || level <= levels.n) return;
+    const why = `${where(letter)} has ${letter} = ${level} but n = ${levels.n}`;
+    throw badOption(why, `Lower ${letter} to ${levels.n} or raise n: only n nodes hold a key.`);
+  });
+  return { ...levels, copies };
+}
+
+function sumOf(copies: Copies): number {
+  return Object.values(copies).reduce((sum, count) => sum + count, 0);
+}
+
+function limitsOf(table: KeyspaceTable, n: number, where: Where): ObjectLimits {
+  const { limits } = DEFAULT_KEYSPACE;
+  const siblingsMax = table['siblings-max'] ?? limits.siblingsMax;
+  const siblingsWarned = table['siblings-warned'] ?? Math.min(limits.siblingsWarned, siblingsMax);
+  if (siblingsWarned > siblingsMax) {
+    const why = `warns of ${siblingsWarned} siblings but refuses more than ${siblingsMax}`;
+    throw badOption(
+      `${where('siblings-max')} ${why}`,
+      'Lower siblings-warned, or raise siblings-max.',
+    );
+  }
+  const isLatest = table.merge === undefined && (table['conflict-rule'] ?? 'latest') === 'latest';
+  const writers = isLatest ? 1 : n;
+  const mostForEach = Math.floor(OBJECT_BYTES_OF_ALL_COPIES / writers);
+  const objectBytesMost = Math.max(OBJECT_BYTES_MIN, mostForEach);
+  const size = table['object-max'];
+  const objectBytesMax =
+    size === undefined
+      ? Math.min(limits.objectBytesMax, objectBytesMost)
+      : byteSize({ value: size, from: `${where('object-max')}: object-max` }, OBJECT_BYTES_MIN);
+  if (objectBytesMax > objectBytesMost) {
+    const why = `${where('object-max')}: object-max is ${size}, more than ${objectBytesMost} bytes`;
+    throw badOption(why, `Give ${Math.floor(objectBytesMost / MIB)}mb at most.`);
+  }
+  return { siblingsWarned, siblingsMax, objectBytesMax };
+}
+
+/**
+ * What a keyspace does with siblings. `merge = "set-union"` names a built-in function, and `merge =
+ * "./cart-merge.ts"` a module relative to the configuration file.
+ */
+export interface Conflicts {
+  readonly conflictRule: ConflictRule;
+  readonly merge?: MergeRule;
+}
+
+/**
+ * With a higher limit a read with siblings could delay its client longer than a node that is down.
+ */
+const LIMIT_MS_MAX = 1_000;
+const MODULE = /[\\/]|\.[cm]?[jt]s$/;
+
+/** `file` contains the table; paths are relative to it. Throws BAD_OPTION. */
+export function conflictsOf(
+  table: KeyspaceTable,
+  where: (key: keyof KeyspaceTable) => string,
+  file: string,
+): Conflicts {
+  const rule = table['conflict-rule'];
+  const name = table.merge;
+  if (name === undefined) {
+    const limit = table['merge-limit'];
+    if (rule !== 'merge' && limit === undefined) return { conflictRule: rule ?? 'latest' };
+    const key = rule === 'merge' ? 'conflict-rule' : 'merge-limit';
+    const fix = `Add merge = "…": ${builtInNames()}, or the path of a module.`;
+    throw badOption(`${where(key)} has ${key} = "${table[key]}" but no merge function`, fix);
+  }
+  if (rule !== undefined && rule !== 'merge') {
+    const fix = 'Leave conflict-rule out: merge implies it.';
+    throw badOption(`${where('merge')} has merge = "${name}" and conflict-rule = "${rule}"`, fix);
+  }
+  const merge = ruleOf(name, where('merge'), file);
+  const limit = table['merge-limit'];
+  if (limit === undefined) return { conflictRule: 'merge', merge };
+  const limitMs = limitMsIn(limit, where('merge-limit'));
+  return { conflictRule: 'merge', merge: { ...merge, limitMs } };
+}
+
+/** `name` is that of a built-in function, or the path of a module relative to `file`. */
+export function ruleOf(name: string, where: string, file: string): MergeRule {
+  const limitMs = LIMIT_MS_DEFAULT;
+  if (MODULE.test(name)) {
+    return { name, module: pathToFileURL(resolve(dirname(file), name)).href, limitMs };
+  }
+  const builtIn = Object.keys(BUILT_IN_FUNCTIONS).find((each) => isSameKey(each, name));
+  if (builtIn !== undefined) return { name: builtIn, module: undefined, limitMs };
+  const fix = `${didYouMean(name, Object.keys(BUILT_IN_FUNCTIONS))} A module begins with "./".`;
+  throw badOption(`${where}: there is no merge function "${name}"`, fix);
+}
+
+function limitMsIn(limit: string, where: string): number {
+  const ms = durationMs(limit, `${where}: merge-limit`);
+  if (ms <= LIMIT_MS_MAX) return ms;
+  const fix = `Give ${LIMIT_MS_MAX}ms at most: clients wait for it.`;
+  throw badOption(`${where}: merge-limit "${limit}" is longer than a read should take`, fix);
+}
+
+function builtInNames(): string {
+  return Object.keys(BUILT_IN_FUNCTIONS).join(', ');
+}

@@ -1,0 +1,167 @@
+// The members of a cluster, from `--cluster`, from [[members]] tables, or from the flags of a
+// single node; and the ids of a cluster and its nodes.
+//
+// The id of a new cluster is a digest of everything that determines where keys are stored. So nodes
+// that begin with different lists refuse each other: keys would be looked for on the wrong nodes.
+// The cluster keeps its id when members join and leave.
+
+import { createHash } from 'node:crypto';
+import {
+  type Address,
+  asClusterId,
+  asNodeId,
+  type ClusterId,
+  joinAddress,
+  type NodeId,
+  splitAddress,
+} from '../base/ids.ts';
+import type { ClusterMember, Topology } from '../topology/topology.ts';
+import { badOption } from './bad-option.ts';
+import { allOf, eachOf } from './config-errors.ts';
+import type { MemberTable } from './config-schema.ts';
+import { addressWithPort, nameFrom, type Setting } from './node-setting.ts';
+
+/**
+ * Default distance of the HTTP port from the client port; that of the peer port is twice as large.
+ */
+export const HTTP_OFFSET = 1_000;
+export const PEER_OFFSET = 2_000;
+const PORT_MAX = 65_535;
+/** `name=host:port`, optionally followed by `@dc` or `@dc/rack`. */
+const MEMBER = /^([^=@]+)=([^=@]+?)(?:@([^=@/]+)(?:\/([^=@/]+))?)?$/;
+/** `host:port+http+peer`, if the other two ports do not have their default distance. */
+const PORTS = /^(.+):(\d+)\+(\d+)\+(\d+)$/;
+const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/;
+
+/** Parses `n1=127.0.0.1:7001,n2=127.0.0.1:7002@east/rack2`; throws BAD_OPTION. */
+export function parseClusterFlag({ value, from }: Setting): MemberTable[] {
+  const parts = value.split(',').filter((part, index) => index === 0 || part.trim() !== '');
+  return parts.map((part) => {
+    const [, name, listen, dc, rack] = MEMBER.exec(part.trim()) ?? [];
+    const placeIn = (place?: string) => place && nameFrom({ value: place.trim(), from });
+    if (name && listen) {
+      return { name: name.trim(), ...portsOf(listen), dc: placeIn(dc), rack: placeIn(rack) };
+    }
+    const fix =
+      'Write name=host:port for each node, with commas between: n1=127.0.0.1:7001,… ' +
+      '(or name=host:port@dc/rack, or name=host:port+http+peer with all three ports).';
+    throw badOption(`"${part.trim()}" in ${from} is not a member`, fix);
+  });
+}
+
+function portsOf(listen: string): Pick<MemberTable, 'listen' | 'http' | 'peer'> {
+  const [, host, client, http, peer] = PORTS.exec(listen) ?? [];
+  if (host === undefined) return { listen };
+  return { listen: `${host}:${client}`, http: `${host}:${http}`, peer: `${host}:${peer}` };
+}
+
+export interface MemberTables {
+  readonly tables: readonly MemberTable[];
+  /** The location of a table or of one of its keys, for messages. */
+  readonly at: (index: number, ...key: readonly (keyof MemberTable)[]) => string;
+}
+
+/** Throws BAD_OPTION for a malformed, repeated or impossible member. */
+export function membersOf({ tables, at }: MemberTables, clusterName: string): ClusterMember[] {
+  const members = eachOf(tables, (table, index) => {
+    return memberOf(table, clusterName, (...key) => at(index, ...key));
+  });
+  const names = new Set<string>();
+  const uses = new Map<Address, string>();
+  for (const [index, { name, clientAddress, httpAddress, peerAddress }] of members.entries()) {
+    if (names.has(name)) {
+      const why = `${at(index, 'name')}: the name ${name} is given twice`;
+      throw badOption(why, 'Give every node a name of its own.');
+    }
+    names.add(name);
+    const claims = { listen: clientAddress, http: httpAddress, peer: peerAddress };
+    for (const [key, address] of Object.entries(claims) as [keyof typeof claims, Address][]) {
+      const use = `${name} ${ADDRESS_USES[key]}`;
+      const other = uses.get(address);
+      if (other !== undefined) {
+        const why = `the address ${address} is given twice, to ${other} and to ${use}`;
+        throw badOption(`${at(index, key)}: ${why}`, 'Give every node three ports of its own.');
+      }
+      uses.set(address, use);
+    }
+  }
+  return members;
+}
+
+const ADDRESS_USES = { listen: 'for Redis clients', http: 'for HTTP', peer: 'for other nodes' };
+
+/** The name of a cluster whose settings say none. */
+export const USUAL_NAME = 'kvorum';
+/** The name of the cluster that `kvorum dev` starts. */
+export const DEV_NAME = 'dev';
+
+export function nodeIdOf(clusterName: string, name: string): NodeId {
+  return asNodeId(digest(['node', clusterName, name]).slice(0, 40));
+}
+
+export function clusterIdOf(
+  clusterName: string,
+  { members, keyspaces }: Pick<Topology, 'members' | 'keyspaces'>,
+): ClusterId {
+  const places = members
+    .map(({ name, host, rack, dataCenter, capacity }) => [name, host, rack, dataCenter, capacity])
+    .sort(([a], [b]) => ((a as string) < (b as string) ? -1 : 1));
+  const placed = keyspaces.map(({ number, n, copies }) => [number, copies ?? n] as const);
+  const usual = JSON.stringify(placed.find(([number]) => number === 0)?.[1]);
+  // A keyspace with the placement of the default one may be added or removed, because no key moves.
+  const copies = placed
+    .filter(([number, count]) => number === 0 || JSON.stringify(count) !== usual)
+    .sort(([a], [b]) => a - b);
+  return asClusterId(digest(['cluster', clusterName, places, copies]).slice(0, 32));
+}
+
+/** The location of a member or of one of its keys, for messages. */
+type At = (...key: readonly (keyof MemberTable)[]) => string;
+
+function memberOf(table: MemberTable, clusterName: string, at: At): ClusterMember {
+  const { name, host = name, rack = 'rack1', dc = 'dc1', capacity = 1 } = table;
+  const from = `${at('listen')}: the address of ${name}`;
+  const clientAddress = () => addressWithPort({ value: table.listen, from });
+  return {
+    ...{ host, rack, dataCenter: dc, capacity },
+    ...allOf({
+      id: () => nodeIdOf(clusterName, name),
+      name: () => nodeName(name, at),
+      clientAddress,
+      httpAddress: () => serverAddress(clientAddress, table, 'http', at),
+      peerAddress: () => serverAddress(clientAddress, table, 'peer', at),
+    }),
+  };
+}
+
+function nodeName(name: string, at: At): string {
+  if (NAME.test(name)) return name;
+  const fix = 'Use letters, digits, "-", "_" and ".", at most 64.';
+  throw badOption(`${at('name')}: "${name}" cannot be the name of a node`, fix);
+}
+
+/**
+ * The address of the HTTP or peer server: the one in the table, or that with the default distance
+ * from the client port.
+ */
+function serverAddress(
+  client: () => Address,
+  table: MemberTable,
+  key: 'http' | 'peer',
+  at: At,
+): Address {
+  const value = table[key];
+  const { name } = table;
+  if (value !== undefined) {
+    return addressWithPort({ value, from: `${at(key)}: the ${key} address of ${name}` });
+  }
+  const offset = key === 'http' ? HTTP_OFFSET : PEER_OFFSET;
+  const { host, port } = splitAddress(client());
+  if (port + offset <= PORT_MAX) return joinAddress(host, port + offset);
+  const why = `the ${key} port of ${name} would be ${port} + ${offset}, beyond ${PORT_MAX}`;
+  throw badOption(why, `Choose a lower port, or give "${key}" in a [[members]] table.`);
+}
+
+function digest(parts: unknown): string {
+  return createHash('sha256').update(JSON.stringify(parts)).digest('hex');
+}

@@ -1,0 +1,547 @@
+// Builds the configuration of a node from flags, environment, file and defaults, and checks all of
+// it before anything is opened.
+//
+// The nodes that begin a cluster have the same list of members. So flags that describe a single
+// node (--rack, --host …) are accepted only where no list names the node: on its own, or when it
+// joins a running cluster. The addresses on which a node listens (--listen, --http, --peer) may
+// differ from those that others are told.
+
+import { totalmem } from 'node:os';
+import { join } from 'node:path';
+import type { KvorumError } from '../base/errors.ts';
+import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
+import type { LogLevel } from '../host/node-log.ts';
+import type { SecurityOptions } from '../host/security.ts';
+import type { MergeRule } from '../merge/merge-function.ts';
+import type { NodeOptions } from '../node/node.ts';
+import type { SizeLimit } from '../protocol/size-limit.ts';
+import { eventClassesIn } from '../server/resp/notify/event-classes.ts';
+import type { Redirect } from '../server/resp/session/server-state.ts';
+import type { ClusterMember, Topology } from '../topology/topology.ts';
+import { badOption } from './bad-option.ts';
+import { allOf, didYouMean, eachOf, faultsIn, sorted, throwFaults } from './config-errors.ts';
+import type { ReadConfig } from './config-file.ts';
+import type { ConfigFile, MemberTable } from './config-schema.ts';
+import { keyspacesOf } from './keyspace-list.ts';
+import {
+  clusterIdOf,
+  type MemberTables,
+  membersOf,
+  parseClusterFlag,
+  USUAL_NAME,
+} from './member-list.ts';
+import {
+  addressesFrom,
+  addressFrom,
+  addressWithPort,
+  byteSize,
+  durationMs,
+  hostNamesFrom,
+  mergedSettings,
+  NODE_SETTINGS,
+  oneOf,
+  SETTING_CHOICES,
+  type Setting,
+  type SettingName,
+  type Settings,
+  settingsFromEnvironment,
+  settingsFromFile,
+  settingsFromFlags,
+} from './node-setting.ts';
+import { type ScalingConfig, scalingFrom } from './scaling-config.ts';
+import { knowsPeers, refuseBlindTls, securityFrom } from './security-config.ts';
+import { parseSizeLimit } from './size-limit-config.ts';
+import { type UserSources, userSources } from './user-sources.ts';
+
+export interface NodeConfig {
+  readonly topology: Topology;
+  /** The entry of this node in the topology. */
+  readonly member: ClusterMember;
+  /** Addresses of nodes that it asks to let it join, for clients or for HTTP. */
+  readonly join: readonly Address[];
+  /** Name of the member whose place it takes when it joins. */
+  readonly replace: string | undefined;
+  /** Whether `topology` is the list with which the cluster begins, or else only this node. */
+  readonly isListed: boolean;
+  readonly dataDirectory: string;
+  /** Addresses on which the node listens: those of its entry, unless a setting overrides them. */
+  readonly clientBind: Address;
+  readonly httpBind: Address;
+  readonly peerBind: Address;
+  /** Host names, besides those of the members, with which HTTP requests may address this node. */
+  readonly httpNames: readonly string[];
+  readonly storage: StorageOptions;
+  /** The limit that the Redis databases share, unless CONFIG SET has changed it. */
+  readonly sizeLimit: SizeLimit;
+  /** Milliseconds between two comparisons with other replicas. */
+  readonly antiEntropyMs: number | undefined;
+  readonly moveBytesPerSecond: number | undefined;
+  /** For how long the node is busier than the others before it gets fewer slots. */
+  readonly relieveAfterMs: number | undefined;
+  readonly redirect: Redirect;
+  /** Classes of events; see server/resp/notify/event-classes.ts. */
+  readonly notifyKeyspaceEvents: string;
+  readonly logLevel: LogLevel;
+  /** TLS, and how nodes know each other. */
+  readonly security: SecurityOptions;
+  readonly users: UserSources;
+  /** How often nodes gossip, and after which silence they suspect each other. */
+  readonly gossip: GossipName;
+  /** Undefined if the number of nodes does not follow the traffic. */
+  readonly scaling: ScalingConfig | undefined;
+}
+
+type GossipName = NonNullable<NodeOptions['gossip']>;
+
+/**
+ * Settings for a node that no list names. Others have them in the list of members.
+ */
+const LONE_SETTINGS = ['host', 'rack', 'dc', 'capacity', 'advertise'] as const;
+/** Less would let a node take days for what others write in minutes. */
+const MOVE_RATE_MIN = 1024 * 1024;
+const DEFAULT_LISTEN = '127.0.0.1:7001';
+
+/** The settings from flags, environment and file, before they are checked together. */
+export interface Configuration {
+  readonly settings: Settings;
+  readonly file: ConfigFile;
+  /** Path of the file; merge modules are relative to it. */
+  readonly path: string | undefined;
+  /** The location of a value in the file, for messages: `kvorum.toml:12`. */
+  readonly at: ReadConfig['at'];
+  /** KVORUM_PASSWORD: never a flag, which other users of the machine could read. */
+  readonly password: string | undefined;
+  /** Errors that were found while reading; nodeConfigs() throws them together with its own. */
+  readonly faults: readonly KvorumError[];
+}
+
+/**
+ * Reads the configuration of one node; `flags` are those of commander. Rejects with BAD_OPTION or
+ * IO_ERROR.
+ */
+export async function readNodeConfig(
+  flags: Readonly<Record<string, unknown>>,
+  environment: NodeJS.ProcessEnv,
+): Promise<NodeConfig> {
+  const configuration = await readConfiguration(flags, environment);
+  return withAllFaults(configuration, () => {
+    return ownConfig(sharedConfig(configuration), configuration.settings.get('node-id'));
+  });
+}
+
+/** Reads a configuration without deciding which member this node is. */
+export async function readConfiguration(
+  flags: Readonly<Record<string, unknown>>,
+  environment: NodeJS.ProcessEnv,
+): Promise<Configuration> {
+  const path = (flags.config as string | undefined) ?? environment.KVORUM_CONFIG;
+  const { config, at, ...file } = path === undefined ? NO_FILE : await loadFile(path);
+  const faults = [...file.faults];
+  const told = (read: () => Settings): Settings => {
+    try {
+      return read();
+    } catch (error) {
+      faults.push(...faultsIn(error));
+      return new Map();
+    }
+  };
+  const settings = mergedSettings(
+    told(() => settingsFromFlags(flags)),
+    told(() => settingsFromEnvironment(environment)),
+    ...NODE_SETTINGS.map((name) => told(() => settingsFromFile({ [name]: config[name] }, at))),
+  );
+  const password = environment.KVORUM_PASSWORD;
+  return { settings, file: config, path, at, password, faults };
+}
+
+const NO_FILE: ReadConfig = { config: {}, at: () => 'the defaults', faults: [] };
+
+async function loadFile(path: string): Promise<ReadConfig> {
+  const { readConfigFile } = await import('./config-file.ts');
+  return readConfigFile(path);
+}
+
+/**
+ * The configuration of the node that node-id names, or without it of every member. Throws
+ * BAD_OPTION.
+ */
+export function nodeConfigs(configuration: Configuration): readonly [NodeConfig, ...NodeConfig[]] {
+  return withAllFaults(configuration, () => {
+    const shared = sharedConfig(configuration);
+    const [first, ...others] = shared.topology.members.map(({ name }) => {
+      return { value: name, from: 'the name' };
+    });
+    const id = configuration.settings.get('node-id');
+    if (id !== undefined) return [ownConfig(shared, id)];
+    return [ownConfig(shared, first), ...others.map((each) => ownConfig(shared, each))];
+  });
+}
+
+/** Answers the result of `read`; errors that it throws are combined with earlier ones. */
+function withAllFaults<Result>({ faults, path = '' }: Configuration, read: () => Result): Result {
+  try {
+    return read();
+  } catch (error) {
+    throw sorted([...faults, ...faultsIn(error)], path);
+  }
+}
+
+export function mergesOf({ keyspaces }: Topology): MergeRule[] {
+  return keyspaces.flatMap(({ merge }) => merge ?? []);
+}
+
+/** The part of the configuration that is the same for all members. */
+function sharedConfig(configuration: Configuration) {
+  const { settings, file, path, at } = configuration;
+  const clusterName = settings.get('cluster-name')?.value ?? USUAL_NAME;
+  const { members, keyspaces, ...own } = allOf({
+    members: () => {
+      const list = () => membersOf(memberTables(configuration), clusterName);
+      return allOf({ list, alone: () => refuseLoneSettings(configuration) }).list;
+    },
+    keyspaces: () => keyspacesOf(file.keyspaces ?? [], { path: path ?? '', at }),
+    join: () => joinAddresses(configuration),
+    replace: () => settings.get('replace')?.value,
+    clientBind: () => bindAddress(settings.get('listen')),
+    httpBind: () => bindAddress(settings.get('http')),
+    peerBind: () => bindAddress(settings.get('peer')),
+    httpNames: () => httpNames(settings.get('http-names')),
+    storage: () => storageOptions(settings),
+    sizeLimit: () => parseSizeLimit(settings),
+    antiEntropyMs: () => antiEntropyMs(settings.get('anti-entropy')),
+    moveBytesPerSecond: () => moveRate(settings.get('move-rate')),
+    relieveAfterMs: () => {
+      const setting = settings.get('relieve-after');
+      return setting && periodFrom(setting);
+    },
+    redirect: () => oneOf<Redirect>(settings, 'redirect', SETTING_CHOICES.redirect) ?? 'auto',
+    notifyKeyspaceEvents: () => eventClasses(settings.get('notify-keyspace-events')),
+    logLevel: () => oneOf<LogLevel>(settings, 'log-level', SETTING_CHOICES['log-level']) ?? 'info',
+    gossip: () => oneOf<GossipName>(settings, 'gossip', SETTING_CHOICES.gossip) ?? 'lan',
+    scaling: () => scalingFrom(settings),
+    security: () => securityFrom(settings),
+    users: () => userSources(configuration),
+    isOpen: () => oneOf(settings, 'insecure-no-auth', ['true', 'false']) === 'true',
+  });
+  // Wrong values would only cause further errors.
+  throwFaults(configuration.faults);
+  const clusterId = clusterIdOf(clusterName, { members, keyspaces });
+  const dataDirectory = settings.get('data')?.value;
+  const topology = { clusterId, epoch: 1, members, keyspaces };
+  const isListed = listedMembers(configuration) !== undefined;
+  const advertised = settings.get('advertise');
+  return { ...own, isListed, advertised, dataDirectory, topology };
+}
+
+function ownConfig(
+  { isOpen, advertised, ...shared }: ReturnType<typeof sharedConfig>,
+  id: Setting | undefined,
+): NodeConfig {
+  const own = ownMember(shared.topology.members, id);
+  const isJoining = shared.join.length > 0 && !shared.isListed;
+  const member = isJoining ? advertisedMember(own, advertised) : own;
+  const config = {
+    ...shared,
+    topology: isJoining ? { ...shared.topology, members: [member] } : shared.topology,
+    member,
+    dataDirectory: shared.dataDirectory ?? join('.kvorum', own.name),
+    clientBind: shared.clientBind ?? own.clientAddress,
+    httpBind: shared.httpBind ?? own.httpAddress,
+    peerBind: shared.peerBind ?? own.peerAddress,
+    security: { ...shared.security, isOpen },
+  };
+  refuseSharedPorts(config);
+  if (shared.topology.members.length > 1 || isJoining) refuseBlindTls(config.security);
+  if (!isOpen) {
+    const { aclFile, password, passwordFile } = config.users;
+    const clients = (aclFile ?? password ?? passwordFile) !== undefined;
+    refuseOpenDoors(config, { clients, peers: knowsPeers(config.security) });
+  }
+  return config;
+}
+
+/** The nodes that this one asks to let it join. Throws BAD_OPTION. */
+function joinAddresses(configuration: Configuration): Address[] {
+  const { settings } = configuration;
+  const asked = settings.get('join');
+  if (asked === undefined) {
+    const useless = settings.get('advertise') ?? settings.get('replace');
+    if (useless === undefined) return [];
+    throw badOption(`${useless.from} is for nodes that join`, 'Add --join, or leave it out.');
+  }
+  if (listedMembers(configuration) === undefined && !settings.has('node-id')) {
+    const why = `${asked.from}: a node that joins needs a name of its own`;
+    throw badOption(why, 'Say --node-id n4, or another name that no node of the cluster has.');
+  }
+  return addressesFrom(asked);
+}
+
+/** The member with the addresses that the cluster is told. Throws BAD_OPTION. */
+function advertisedMember(member: ClusterMember, advertised: Setting | undefined): ClusterMember {
+  if (advertised !== undefined && /^[^:]+:\d+$/.test(advertised.value)) {
+    const host = advertised.value.replace(/:.*/, '');
+    const fix = `Write ${host} alone: the ports are those where it listens.`;
+    throw badOption(`${advertised.from} is "${advertised.value}", with a port`, fix);
+  }
+  const told = (address: Address): Address => {
+    const { host, port } = splitAddress(address);
+    if (advertised !== undefined) {
+      const value = joinAddress(advertised.value, port);
+      return addressWithPort({ value, from: advertised.from });
+    }
+    if (host !== '0.0.0.0' && host !== '::') return address;
+    const why = `other nodes cannot reach this one at ${address}`;
+    throw badOption(why, 'Say by which name or address they can: --advertise n4.example.org');
+  };
+  const { clientAddress, httpAddress, peerAddress } = member;
+  return {
+    ...member,
+    clientAddress: told(clientAddress),
+    httpAddress: told(httpAddress),
+    peerAddress: told(peerAddress),
+  };
+}
+
+function httpNames(setting: Setting | undefined): string[] {
+  return setting === undefined ? [] : hostNamesFrom(setting);
+}
+
+/** Undefined for the default of the node. Throws BAD_OPTION. */
+function eventClasses(setting: Setting | undefined): string {
+  const classes = eventClassesIn(setting?.value ?? '');
+  const isHeard = setting === undefined || /[KE]/.test(classes ?? '');
+  if (classes !== undefined && isHeard) return classes;
+  const fix = 'Write KEA for all events; docs/redis.md has the letters.';
+  throw badOption(`${setting?.from} cannot be "${setting?.value}"`, fix);
+}
+
+function antiEntropyMs(setting: Setting | undefined): number | undefined {
+  return setting && durationMs(setting.value, setting.from);
+}
+
+/** Undefined if there is no limit. Throws BAD_OPTION. */
+function moveRate(setting: Setting | undefined): number | undefined {
+  return setting && byteSize(setting, MOVE_RATE_MIN);
+}
+
+function memberTables(configuration: Configuration): MemberTables {
+  const { settings } = configuration;
+  return listedMembers(configuration) ?? { tables: [loneMember(settings)], at: loneFrom(settings) };
+}
+
+/**
+ * The list of members with which the cluster begins. Undefined if there is none, or if this node is
+ * not in it and joins: it may have the same file as the others. Throws BAD_OPTION.
+ */
+function listedMembers({ settings, file, path, at }: Configuration): MemberTables | undefined {
+  const cluster = settings.get('cluster');
+  if (cluster !== undefined && file.members !== undefined) {
+    const why = `the members are given twice: by ${cluster.from} and by [[members]] in ${path}`;
+    throw badOption(why, 'Keep one of the two lists; kvorum dev makes one itself.');
+  }
+  const tables = cluster === undefined ? file.members : parseClusterFlag(cluster);
+  const id = settings.get('node-id')?.value;
+  const isNamed = id === undefined || tables?.some(({ name }) => name === id);
+  if (tables === undefined || (settings.has('join') && !isNamed)) return undefined;
+  if (cluster !== undefined) return { tables, at: () => cluster.from };
+  return { tables, at: (index, ...key) => at('members', index, ...key) };
+}
+
+function refuseLoneSettings(configuration: Configuration): void {
+  const { settings } = configuration;
+  const listed = listedMembers(configuration)?.tables;
+  if (listed === undefined) return;
+  const own = listed.find(({ name }) => name === settings.get('node-id')?.value);
+  eachOf(LONE_SETTINGS, (name) => {
+    const setting = settings.get(name);
+    if (setting === undefined) return;
+    // So that nodes of the list and those that join them later may have the same settings.
+    if (name === 'advertise' && own?.listen.startsWith(`${setting.value}:`)) return;
+    if (name !== 'advertise' && String(own?.[name]) === setting.value) return;
+    const why = `${setting.from} would be known to this node only, but all must know it`;
+    const key = name === 'advertise' ? 'listen' : name;
+    throw badOption(why, `Give "${key}" in the [[members]] tables of one file for all nodes.`);
+  });
+}
+
+/** Each setting of a node without a cluster has its own location for messages. */
+function loneFrom(settings: Settings): MemberTables['at'] {
+  return (_, key = 'listen') => {
+    const setting = settings.get(key === 'name' ? 'node-id' : (key as SettingName));
+    return setting?.from ?? 'the defaults';
+  };
+}
+
+function loneMember(settings: Settings): MemberTable {
+  const text = (name: SettingName) => settings.get(name)?.value;
+  const capacity = settings.get('capacity');
+  return {
+    name: text('node-id') ?? 'n1',
+    listen: text('listen') ?? DEFAULT_LISTEN,
+    http: text('http'),
+    peer: text('peer'),
+    host: text('host'),
+    rack: text('rack'),
+    dc: text('dc'),
+    capacity: capacity === undefined ? undefined : capacityFrom(capacity),
+  };
+}
+
+function capacityFrom({ value, from }: Setting): number {
+  const capacity = Number(value);
+  if (capacity > 0 && Number.isFinite(capacity)) return capacity;
+  throw badOption(`${from} is "${value}", not a number above 0`, 'Give 1 to an ordinary server.');
+}
+
+function ownMember(members: readonly ClusterMember[], id: Setting | undefined): ClusterMember {
+  const names = members.map(({ name }) => name);
+  if (id === undefined) {
+    if (members.length === 1) return members[0] as ClusterMember;
+    const why = `which of ${names.join(', ')} is this node?`;
+    throw badOption(why, `Say --node-id ${names[0]} (or one of the others).`);
+  }
+  const own = members.find(({ name }) => name === id.value);
+  if (own !== undefined) return own;
+  const why = `${id.from} is "${id.value}", which is not in the list of members`;
+  const fix = `${didYouMean(id.value, names)} One that has joined starts with --join, as at first.`;
+  throw badOption(why, fix);
+}
+
+function bindAddress(setting: Setting | undefined): Address | undefined {
+  if (setting === undefined) return undefined;
+  const address = addressFrom(setting);
+  if (splitAddress(address).port > 0) return address;
+  throw badOption(`${setting.from} has port 0`, 'Give the port that others are told, or lead to.');
+}
+
+type Binds = Pick<NodeConfig, 'clientBind' | 'httpBind' | 'peerBind'>;
+
+/** The list of members may be right, and a flag say otherwise. Throws BAD_OPTION. */
+function refuseSharedPorts({ clientBind, httpBind, peerBind }: Binds): void {
+  const doors = Object.entries({ listen: clientBind, http: httpBind, peer: peerBind });
+  for (const [index, [name, address]] of doors.entries()) {
+    const other = doors.slice(0, index).find(([, before]) => before === address);
+    if (other === undefined) continue;
+    const why = `this node would listen at ${address} twice, for "${other[0]}" and for "${name}"`;
+    throw badOption(why, `Give "${name}" another port.`);
+  }
+}
+
+/** Who must show who they are before a node serves them. */
+interface Guards {
+  /** Those who connect for Redis or HTTP. */
+  readonly clients: boolean;
+  /** Other nodes. */
+  readonly peers: boolean;
+}
+
+/** A port that other machines reach must be guarded. Throws BAD_OPTION. */
+function refuseOpenDoors({ clientBind, httpBind, peerBind }: Binds, guards: Guards): void {
+  const doors = [
+    { address: clientBind, isGuarded: guards.clients, ...CLIENTS_DOOR },
+    { address: httpBind, isGuarded: guards.clients, ...CLIENTS_DOOR },
+    { address: peerBind, isGuarded: guards.peers, ...PEERS_DOOR },
+  ];
+  for (const { address, isGuarded, lack, remedy } of doors) {
+    if (isGuarded || isLoopback(splitAddress(address).host)) continue;
+    const why = `${address} is reachable from other machines, and ${lack}`;
+    throw badOption(why, `${remedy}, or add --insecure-no-auth if a firewall guards this network.`);
+  }
+}
+
+const CLIENTS_DOOR = {
+  lack: 'clients need no password',
+  remedy: 'Give them one with --password-file, keep to 127.0.0.1',
+};
+const PEERS_DOOR = {
+  lack: 'other nodes need not say who they are',
+  remedy: 'Give all nodes a cluster-secret-file, keep to 127.0.0.1',
+};
+
+/**
+ * The same once the users are known, of which an ACL file may leave `default` without a password.
+ * Throws BAD_OPTION.
+ */
+export function refuseOpenClients(config: NodeConfig, isOpen: boolean): void {
+  if (!config.security.isOpen) refuseOpenDoors(config, { clients: !isOpen, peers: true });
+}
+
+function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
+}
+
+export type StorageOptions = NonNullable<NodeOptions['storage']>;
+
+const MIB = 1024 * 1024;
+
+/** With less memory the memtables have less than 1 MB, and the node would mostly flush them. */
+const MEMORY_BYTES_MIN = 6 * MIB;
+/** What is usual on small machines, and on those with 8 GB and more; between them, a share. */
+const MEMORY_BYTES_USUAL = [384 * MIB, 1024 * MIB] as const;
+/** The most that the process takes beside `--memory`: see docs/running.md. */
+const PROCESS_BYTES = 300 * MIB;
+/** A node takes this share of the memory for data, if it is scarce and if there is plenty. */
+const SHARE = 1 / 8;
+/**
+ * A larger reserve would leave most of the disk unused: "95%" was probably meant the other way
+ * round.
+ */
+const RESERVE_SHARE_MAX = 0.5;
+/** With a shorter period the node would do little else; a longer one is as good as never. */
+const PERIOD_MS_MIN = 1_000;
+const PERIOD_MS_MAX = 365 * 86_400_000;
+
+/**
+ * The settings of the storage engine: memory, free disk space, and how often data is checked.
+ * Missing settings have the defaults of the engine. Throws BAD_OPTION.
+ */
+export function storageOptions(settings: Settings): StorageOptions {
+  const memory = settings.get('memory');
+  const reserve = settings.get('disk-reserve');
+  const period = settings.get('scrub-period');
+  return allOf({
+    memoryBytes: () => (memory ? memoryFrom(memory) : memoryWithin(memoryAvailable())),
+    ...(reserve && { reserve: () => reserveFrom(reserve) }),
+    ...(period && { scrubPeriodMs: () => periodFrom(period) }),
+  });
+}
+
+/** The memory setting in bytes; throws BAD_OPTION. */
+export function memoryFrom(setting: Setting): number {
+  return byteSize(setting, MEMORY_BYTES_MIN);
+}
+
+/** Bytes for the memtables and cached blocks of a node whose process may use `limitBytes`. */
+export function memoryWithin(limitBytes: number): number {
+  const [least, most] = MEMORY_BYTES_USUAL;
+  const share = limitBytes * SHARE;
+  const bytes = Math.max(Math.min(limitBytes - PROCESS_BYTES, least), share, MEMORY_BYTES_MIN);
+  return Math.floor(Math.min(bytes, most));
+}
+
+/** The memory limit of the container, or the memory of the machine. */
+export function memoryAvailable(): number {
+  // A limit of 0, or above the memory of the machine, means that there is none.
+  return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
+}
+
+/** Parses a size, or a share of the disk such as `5%`; throws BAD_OPTION. */
+function reserveFrom(setting: Setting): NonNullable<StorageOptions['reserve']> {
+  const { value, from } = setting;
+  if (/^[\d.]+$/.test(value)) {
+    throw badOption(`${from} is "${value}", without a unit`, `Write ${value}% or ${value}gb.`);
+  }
+  if (!value.endsWith('%')) return { kind: 'bytes', bytes: byteSize(setting, 0) };
+  const share = /^\d+(\.\d+)?\s*%$/.test(value) ? Number.parseFloat(value) / 100 : Number.NaN;
+  if (share <= RESERVE_SHARE_MAX) return { kind: 'share', share };
+  const most = `a share of the disk from 0% to ${RESERVE_SHARE_MAX * 100}%`;
+  throw badOption(`${from} is "${value}", not ${most}`, 'Write 2gb or 5%.');
+}
+
+/** Parses a period into milliseconds, `never` into Infinity; throws BAD_OPTION. */
+function periodFrom({ value, from }: Setting): number {
+  if (value.toLowerCase() === 'never') return Number.POSITIVE_INFINITY;
+  const ms = durationMs(value, from);
+  if (ms >= PERIOD_MS_MIN && ms <= PERIOD_MS_MAX) return ms;
+  throw badOption(`${from} is "${value}", not between 1s and 365d`, 'Write 12h, 7d or never.');
+}

@@ -1,0 +1,422 @@
+// The settings of a node. Each has one name in three spellings: the flag `--node-id`, the variable
+// `KVORUM_NODE_ID`, and the key `node-id` in the configuration file. Flags override the
+// environment, which overrides the file, which overrides the defaults. `from` remembers the source
+// of a value, so that an error can name it.
+//
+// Below them stand the parsers of their values: sizes, durations and addresses.
+
+import { existsSync } from 'node:fs';
+import { isIPv4, isIPv6 } from 'node:net';
+import { type Command, Option } from 'commander';
+import { type Address, asAddress, splitAddress } from '../base/ids.ts';
+import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
+import { badOption } from './bad-option.ts';
+import { didYouMean, nearestName } from './config-errors.ts';
+import { adviseOnRedisSetting } from './redis-settings.ts';
+import { isSameKey, misleadingCharacterIn } from './text-file.ts';
+
+/**
+ * Name, value and help of each setting. A line in this table defines the flag, the variable and the
+ * key in the file. node-config.ts uses the settings, and docs/configuration.md describes them.
+ */
+const SETTING_TABLE = [
+  ['node-id', '<name>', 'which of the members this node is (n1)'],
+  ['data', '<directory>', 'where it keeps its data (.kvorum/<node-id>)'],
+  ['listen', '<address>', 'where Redis clients connect (127.0.0.1:7001)'],
+  ['http', '<address>', 'where HTTP is served (client port + 1000)'],
+  ['http-names', '<names>', 'more host names that HTTP requests may call it by: a.example.org,…'],
+  ['peer', '<address>', 'where other nodes connect (client port + 2000)'],
+  ['cluster', '<members>', 'all members, the same on every node: n1=host:port@dc/rack,n2=…'],
+  ['join', '<addresses>', 'of nodes of a running cluster, which this one is to join'],
+  ['replace', '<name>', 'with --join: the member whose place it takes, dead or alive'],
+  ['advertise', '<host>', 'with --join: where others reach it, if not where it listens'],
+  ['cluster-name', '<name>', 'part of who the cluster is (kvorum)'],
+  ['host', '<name>', 'the physical server, for a node on its own (its name)'],
+  ['rack', '<name>', 'its rack (rack1)'],
+  ['dc', '<name>', 'its data center (dc1)'],
+  ['capacity', '<number>', 'its share of the keys, relative to the others (1)'],
+  [
+    'memory',
+    '<size>',
+    'for data; the process takes up to 300mb more (384mb to 1gb, by the size of the machine)',
+  ],
+  ['maxmemory', '<size>', 'size limit of the keys of the databases, in the whole cluster (none)'],
+  ['maxmemory-policy', '<policy>', 'which keys are evicted at that limit (noeviction)'],
+  ['maxmemory-samples', '<number>', 'keys examined for each evicted key (5)'],
+  ['disk-reserve', '<size>', 'free space below which it takes only deletes (5%, at most 2gb)'],
+  [
+    'scrub-period',
+    '<duration>',
+    'all on the disk is checked once in it: 1s to 365d, or never (7d)',
+  ],
+  ['anti-entropy', '<duration>', 'pause between comparisons with other replicas (10s)'],
+  ['move-rate', '<size>', 'most that it copies from other nodes in a second (no limit)'],
+  [
+    'relieve-after',
+    '<duration>',
+    'a node that is busier than others for so long gets fewer keys (10m)',
+  ],
+  ['redirect', '<rule>', 'what clients hear of keys of other nodes (auto)'],
+  ['notify-keyspace-events', '<classes>', 'changes of keys that channels tell, as Redis does: KEA'],
+  ['gossip', '<network>', 'what lies between the nodes; the same on all (lan)'],
+  ['scale', '<range>', 'follow the traffic with so many nodes: 3..12'],
+  ['scale-command', '<program>', 'starts and stops machines: is called with the number of nodes'],
+  ['scale-webhook', '<url>', 'the same by a POST'],
+  ['scale-statefulset', '<name>', 'the same by Kubernetes, whose pods the nodes are'],
+  ['scale-token-file', '<path>', 'token for the webhook or Kubernetes (that of the pod)'],
+  ['scale-ca-file', '<path>', 'certificates to trust there (that of the pod)'],
+  ['scale-up-after', '<duration>', 'for how long the load must be high (2m)'],
+  ['scale-down-after', '<duration>', 'for how long it must be low (30m)'],
+  [
+    'scale-requests',
+    '<number>',
+    'requests a second that are too many for a node, whatever its load',
+  ],
+  ['tls', '<rule>', 'for clients and other nodes (required with tls-cert)'],
+  ['tls-cert', '<path>', 'certificate of this node, then those between it and its authority'],
+  ['tls-key', '<path>', 'its private key (in the file of the certificate)'],
+  ['tls-ca', '<path>', 'authorities that sign the certificates of the nodes'],
+  ['cluster-secret-file', '<path>', 'a secret by which the nodes know each other'],
+  ['password-file', '<path>', 'holds the password of the user default (any password will do)'],
+  ['acl-file', '<path>', 'users and their rights, as an ACL file of Redis'],
+  ['log-level', '<level>', 'what is logged (info)'],
+  ['insecure-no-auth', '', 'allow addresses beyond loopback without passwords and secrets'],
+] as const;
+
+export type SettingName = (typeof SETTING_TABLE)[number][0];
+
+export const NODE_SETTINGS: readonly SettingName[] = SETTING_TABLE.map(([name]) => name);
+
+/** The values of settings that have only these. */
+export const SETTING_CHOICES = {
+  redirect: ['auto', 'moved', 'forward'],
+  gossip: ['loopback', 'lan', 'wan'],
+  tls: ['off', 'optional', 'required'],
+  'maxmemory-policy': EVICTION_POLICIES,
+  'log-level': ['error', 'warn', 'info', 'debug', 'silent'],
+} as const satisfies Partial<Record<SettingName, readonly string[]>>;
+
+/** Adds a flag for each setting. */
+export function addSettingFlags(command: Command): Command {
+  for (const [name, value, help] of SETTING_TABLE) {
+    const option = new Option(`--${name} ${value}`, help);
+    // Not with choices(): node-config.ts checks the values, wherever they come from.
+    if (name in SETTING_CHOICES) {
+      option.argChoices = [...SETTING_CHOICES[name as keyof typeof SETTING_CHOICES]];
+    }
+    command.addOption(option);
+  }
+  return command;
+}
+
+export interface Setting {
+  readonly value: string;
+  /**
+   * The source of the value, as people would name it: `--data`, `KVORUM_DATA`, `data in a.toml:3`.
+   */
+  readonly from: string;
+}
+
+export type Settings = ReadonlyMap<SettingName, Setting>;
+
+/** Variables that are used by other commands. */
+const OTHER_VARIABLES = [
+  'KVORUM_CONFIG',
+  'KVORUM_URL',
+  'KVORUM_HTTP_URL',
+  'KVORUM_CA',
+  'KVORUM_USER',
+  'KVORUM_PASSWORD',
+  // A scale-command gets these, and may start a node.
+  'KVORUM_WANTED_NODES',
+  'KVORUM_PRESENT_NODES',
+  'KVORUM_GONE_NODES',
+];
+
+/**
+ * Kubernetes describes a service named `kvorum` to every pod of its namespace in variables such as
+ * KVORUM_SERVICE_HOST=10.0.0.1 and KVORUM_PORT=tcp://10.0.0.1:7001. They are not settings.
+ */
+const SERVICE_LINK =
+  /^KVORUM_(\w+_)?(SERVICE_(HOST|PORT)\w*=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp):)/;
+
+export function variableOf(name: string): string {
+  return `KVORUM_${name.toUpperCase().replaceAll('-', '_')}`;
+}
+
+/** What other programs call a setting, redis.conf among them. */
+const OTHER_NAMES: Readonly<Record<string, SettingName>> = {
+  address: 'listen',
+  bind: 'listen',
+  port: 'listen',
+  dir: 'data',
+  id: 'node-id',
+  name: 'node-id',
+  password: 'password-file',
+  requirepass: 'password-file',
+  secret: 'cluster-secret-file',
+};
+
+/** The setting that was probably meant by an unknown name. */
+export function settingMeant(typed: string): string | undefined {
+  const own = typed.replace(/^kvorum[-_]/i, '').replaceAll('_', '-');
+  const other = Object.keys(OTHER_NAMES).find((name) => isSameKey(name, own));
+  return other === undefined ? nearestName(own, NODE_SETTINGS) : OTHER_NAMES[other];
+}
+
+/** Settings that are taken exactly as written: paths, and names that identify the cluster. */
+const PATHS: readonly SettingName[] = [
+  'data',
+  'scale-command',
+  'scale-token-file',
+  'scale-ca-file',
+  'tls-cert',
+  'tls-key',
+  'tls-ca',
+  'cluster-secret-file',
+  'password-file',
+  'acl-file',
+];
+const NAMES: readonly SettingName[] = [
+  ...(['node-id', 'cluster-name', 'host', 'rack', 'dc'] as const),
+  'replace',
+];
+/** What a shell would replace, and nothing replaces here: `~/data`, `$HOME/data`. */
+const FOR_A_SHELL = /^(~[\w.-]*|\$\w+|\$\{[^}]*\})(\/|$)/;
+const IN_QUOTES = /^(["'“”„«‘`]).*["'”“»’`]$/su;
+
+/**
+ * A path exactly as written. Invisible characters are refused: removing them could select another
+ * directory than before. Throws BAD_OPTION.
+ */
+export function pathFrom({ value, from }: Setting): string {
+  const seen = trimmed({ value, from });
+  const unseen = misleadingCharacterIn(value) ?? (seen === value ? undefined : 'a space at an end');
+  if (unseen === undefined) return value;
+  throw badOption(`${from} is "${seen}" with ${unseen}`, 'Type the value anew, without it.');
+}
+
+/** A name exactly as written, with accented letters as single characters. Throws BAD_OPTION. */
+export function nameFrom(setting: Setting): string {
+  return pathFrom(setting).normalize('NFC');
+}
+
+/** Throws BAD_OPTION. */
+function settingFrom(name: SettingName, value: string, from: string): Setting {
+  if (PATHS.includes(name)) {
+    const isMeant = !FOR_A_SHELL.test(value) || existsSync(value);
+    if (isMeant) return { value: pathFrom({ value, from }), from };
+    const why = `${from} is "${value}", which only a shell would replace`;
+    throw badOption(why, `Write the whole path; or ./${value}, if the directory is called so.`);
+  }
+  if (NAMES.includes(name)) return { value: nameFrom({ value, from }), from };
+  return { value: trimmed({ value, from }), from };
+}
+
+function trimmed({ value, from }: Setting): string {
+  if (value.trim() !== '') return value.trim();
+  throw badOption(`${from} is empty`, 'Give it a value, or leave it out.');
+}
+
+/**
+ * Refuses a value in quotes: they were meant for a shell or an environment file, which did not
+ * remove them.
+ */
+function unquotedSetting(name: SettingName, value: string, from: string): Setting {
+  if (!IN_QUOTES.test(value)) return settingFrom(name, value, from);
+  const fix = 'Leave the quotes out: they are part of the value here.';
+  throw badOption(`${from} is ${value}, quotes and all`, fix);
+}
+
+/**
+ * Settings from the flags of commander, which are in camel case and absent if not given. Throws
+ * BAD_OPTION.
+ */
+export function settingsFromFlags(flags: Readonly<Record<string, unknown>>): Settings {
+  const settings = new Map<SettingName, Setting>();
+  for (const name of NODE_SETTINGS) {
+    const value = flags[name.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase())];
+    if (value !== undefined) settings.set(name, unquotedSetting(name, String(value), `--${name}`));
+  }
+  return settings;
+}
+
+/** Settings from a configuration file; `at` answers the location of a key. Throws BAD_OPTION. */
+export function settingsFromFile(
+  file: Partial<Record<SettingName, string | number | boolean | readonly string[]>>,
+  at: (name: SettingName) => string,
+): Settings {
+  const settings = new Map<SettingName, Setting>();
+  for (const name of NODE_SETTINGS) {
+    const value = file[name];
+    if (value === undefined) continue;
+    settings.set(name, settingFrom(name, String(value), `${name} in ${at(name)}`));
+  }
+  return settings;
+}
+
+/** Settings from the environment. Throws BAD_OPTION for an unknown KVORUM_ variable. */
+export function settingsFromEnvironment(environment: NodeJS.ProcessEnv): Settings {
+  const settings = new Map<SettingName, Setting>();
+  const byVariable = new Map(NODE_SETTINGS.map((name) => [variableOf(name), name]));
+  for (const [variable, value] of Object.entries(environment)) {
+    if (!variable.startsWith('KVORUM_') || value === undefined) continue;
+    const name = byVariable.get(variable);
+    if (name !== undefined) settings.set(name, unquotedSetting(name, value, variable));
+    else if (!OTHER_VARIABLES.includes(variable) && !SERVICE_LINK.test(`${variable}=${value}`)) {
+      const meant = settingMeant(variable);
+      const other =
+        meant === undefined ? nearestName(variable, OTHER_VARIABLES) : variableOf(meant);
+      const guess = other === undefined ? '' : `Did you mean ${other}? `;
+      const fix =
+        adviseOnRedisSetting(variable) ?? `${guess}Unset it if it is not meant for Kvorum.`;
+      throw badOption(`there is no setting ${variable} (in the environment)`, fix);
+    }
+  }
+  return settings;
+}
+
+/** Combines settings; earlier sources override later ones. */
+export function mergedSettings(...sources: readonly Settings[]): Settings {
+  return new Map(sources.toReversed().flatMap((source) => [...source]));
+}
+
+/** One of a few values, in any spelling of keys. Throws BAD_OPTION. */
+export function oneOf<Choice extends string>(
+  settings: Settings,
+  name: SettingName,
+  choices: readonly Choice[],
+): Choice | undefined {
+  const setting = settings.get(name);
+  if (setting === undefined) return undefined;
+  const choice = choices.find((each) => isSameKey(each, setting.value));
+  if (choice !== undefined) return choice;
+  throw badOption(
+    `${setting.from} cannot be "${setting.value}"`,
+    didYouMean(setting.value, choices),
+  );
+}
+
+const MIB = 1024 ** 2;
+/** Units before "b", "ib", or "i" as in Kubernetes. */
+const UNIT_BYTES: Readonly<Record<string, number>> = {
+  k: 1024,
+  m: MIB,
+  g: 1024 ** 3,
+  t: 1024 ** 4,
+};
+const SIZE = /^(\d+(?:\.\d+)?)\s*([kmgt])(?:i?b|i)$/i;
+const LONE_LETTER = /^(\d+(?:\.\d+)?)\s*([kmgt])$/i;
+
+/**
+ * Parses a size such as `64mb`, `1.5 GB` or `2GiB` into bytes, at least `least`. A kilobyte has
+ * 1,024 bytes, as in redis.conf. A single `m` is refused: it means 1,000² for Redis but 1,024² for
+ * Docker and Java. Throws BAD_OPTION.
+ */
+export function byteSize({ value, from }: Setting, least: number): number {
+  const [, digits = '', unit = ''] = SIZE.exec(value.trim()) ?? [];
+  const bytes = Math.round(Number(digits) * (UNIT_BYTES[unit.toLowerCase()] ?? Number.NaN));
+  if (bytes >= least && Number.isSafeInteger(bytes)) return bytes;
+  if (bytes < least) {
+    const why = `${from} is "${value}", less than ${least / MIB}mb`;
+    throw badOption(why, `Give it ${least / MIB}mb or more.`);
+  }
+  throw badOption(`${from} is "${value}", not a size`, fixOf(value.trim()));
+}
+
+function fixOf(value: string): string {
+  const [, digits, unit] = LONE_LETTER.exec(value) ?? [];
+  if (unit !== undefined) return `Write ${digits}${unit.toLowerCase()}b: a kb is 1,024 bytes.`;
+  if (/^\d+$/.test(value)) return 'Give a unit: 512mb or 2gb.';
+  if (/^\d+,\d/.test(value)) return 'Write 512mb or 1.5gb, with a point and no commas.';
+  return 'Write 512mb or 2gb.';
+}
+
+const SECOND = 1_000;
+const MINUTE = 60 * SECOND;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+
+const UNIT_MS: Readonly<Record<string, number>> = {
+  ...{ ms: 1, msec: 1, millisecond: 1 },
+  ...{ s: SECOND, sec: SECOND, second: SECOND },
+  ...{ m: MINUTE, min: MINUTE, minute: MINUTE },
+  ...{ h: HOUR, hr: HOUR, hour: HOUR },
+  ...{ d: DAY, day: DAY },
+};
+
+/**
+ * Parses a duration such as `500ms`, `10 s`, `5min`, `2h` or `7 days` into milliseconds, at least
+ * 1. Throws BAD_OPTION, which names `option`.
+ */
+export function durationMs(text: string, option: string): number {
+  const [, digits = '', unit = ''] = /^(\d+(?:\.\d+)?)\s*([a-z]+)$/i.exec(text.trim()) ?? [];
+  const ms = Math.round(Number(digits) * (UNIT_MS[singular(unit)] ?? Number.NaN));
+  if (ms >= 1 && Number.isSafeInteger(ms)) return ms;
+  const fix = /^\d+$/.test(text.trim()) ? 'Give a unit: ' : 'Write ';
+  throw badOption(`${option} "${text}" is not a duration`, `${fix}500ms, 10s, 5m, 2h or 7d.`);
+}
+
+/** Parses `--timeout`. Throws BAD_OPTION if it is longer than timers allow. */
+export function timeoutMsIn(text: string): number {
+  const ms = durationMs(text, '--timeout');
+  if (ms < 2 ** 31) return ms;
+  throw badOption(`--timeout "${text}" is longer than 24 days`, 'Write 10s or 5m.');
+}
+
+/** `Mins` becomes min. A single M is kept, because it could mean months. */
+function singular(unit: string): string {
+  return unit === 'M' ? unit : unit.toLowerCase().replace(/^(.{2,})s$/, '$1');
+}
+
+const HOST_NAME =
+  /^(?=.{1,253}$)[\p{L}\p{N}_]([\p{L}\p{N}_-]*[\p{L}\p{N}_])?(\.[\p{L}\p{N}_-]+)*\.?$/u;
+const SCHEME = /^[a-z]+:\/\//i;
+
+/** Parses `host:port`. Throws BAD_OPTION with the source of the setting. */
+export function addressFrom({ value: typed, from }: Setting): Address {
+  const value = typed.trim();
+  const refused = (fix: string) => badOption(`${from}: "${value}" is not an address`, fix);
+  if (SCHEME.test(value)) {
+    throw refused(`Write host:port alone: ${value.replace(SCHEME, '').replace(/\/.*$/, '')}`);
+  }
+  if (/^:?\d{1,5}$/.test(value)) {
+    throw refused(`Write 127.0.0.1:${value.replace(':', '')}, or the address of this server.`);
+  }
+  if (value.startsWith('*:')) throw refused(`For all addresses write 0.0.0.0${value.slice(1)}`);
+  if (isAddress(value)) return asAddress(value);
+  if (/:\d{5,}$/.test(value)) throw refused('Write host:port, with a port up to 65535.');
+  throw refused('Write host:port, for example 127.0.0.1:7001 or [::1]:7001.');
+}
+
+/** Host names separated by commas; `*.example.org` means all names below it. Throws BAD_OPTION. */
+export function hostNamesFrom({ value, from }: Setting): string[] {
+  const names = value.split(',').map((name) => name.trim());
+  const wrong = names.find((name) => !HOST_NAME.test(name.replace(/^\*\./, '')));
+  if (wrong === undefined) return names;
+  const fix = 'Write names alone, with commas between: kvorum.example.org,*.shop.svc';
+  throw badOption(`${from}: "${wrong}" is not a host name`, fix);
+}
+
+/** Addresses separated by commas. Throws BAD_OPTION. */
+export function addressesFrom({ value, from }: Setting): Address[] {
+  return value.split(',').map((each) => addressWithPort({ value: each, from }));
+}
+
+/** An address to which others connect, so its port must be given. */
+export function addressWithPort(setting: Setting): Address {
+  const address = addressFrom(setting);
+  if (splitAddress(address).port > 0) return address;
+  const fix = 'Give a port: other nodes and clients must know it.';
+  throw badOption(`${setting.from}: ${address} has port 0`, fix);
+}
+
+function isAddress(value: string): boolean {
+  const colon = value.lastIndexOf(':');
+  const port = value.slice(colon + 1);
+  if (colon < 1 || !/^\d{1,5}$/.test(port) || Number(port) > 65_535) return false;
+  const host = value.slice(0, colon).replace(/^\[(.*)\]$/, '$1');
+  // A host that ends in a number must be an IPv4 address.
+  if (/(^|\.)\d+\.?$/.test(host)) return isIPv4(host);
+  return isIPv6(host) || HOST_NAME.test(host);
+}

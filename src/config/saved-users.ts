@@ -1,0 +1,41 @@
+// The file `users` of a data directory: the users of the settings as the node last read them, with
+// hashes instead of passwords. The next start compares its settings with this file to find out what
+// has changed (access/user-precedence.ts).
+//
+//   { "format": 1, "users": [{ "name": "app", "rules": "on #scrypt:… ~app:* …" }] }
+
+import { existsSync } from 'node:fs';
+import type { UserRecord } from '../access/user.ts';
+import { userFrom } from '../access/user-rules.ts';
+import { KvorumError } from '../base/errors.ts';
+import { openNodeDisk } from '../host/node-disk.ts';
+import { readWhole, replaceWhole } from '../storage/whole-file.ts';
+
+export const SAVED_USERS_NAME = 'users';
+const FORMAT = 1;
+
+/** Undefined if there is no such file. Rejects if the file cannot be read or is damaged. */
+export async function readSavedUsers(directory: string): Promise<UserRecord[] | undefined> {
+  if (!existsSync(directory)) return undefined;
+  const bytes = await readWhole(await openNodeDisk(directory), SAVED_USERS_NAME);
+  if (bytes === undefined) return undefined;
+  const { format, users } = JSON.parse(bytes.toString());
+  if (format !== FORMAT || !Array.isArray(users) || !users.every(isRecord)) {
+    throw new KvorumError(
+      'BAD_BYTES',
+      `the file "${SAVED_USERS_NAME}" is damaged`,
+      'The node rewrites it.',
+    );
+  }
+  for (const { name, rules } of users) userFrom(name, rules);
+  return users;
+}
+
+export async function saveUsers(directory: string, users: readonly UserRecord[]): Promise<void> {
+  const bytes = Buffer.from(JSON.stringify({ format: FORMAT, users }));
+  await replaceWhole(await openNodeDisk(directory), SAVED_USERS_NAME, bytes);
+}
+
+function isRecord(json: Partial<UserRecord> | null): json is { name: string; rules: string } {
+  return typeof json?.name === 'string' && typeof json.rules === 'string';
+}

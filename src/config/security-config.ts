@@ -1,0 +1,47 @@
+// The settings of TLS, and of how nodes know each other. The files themselves are read when the
+// node starts (host/security.ts).
+
+import type { SecurityOptions } from '../host/security.ts';
+import type { TlsPath } from '../host/tls-files.ts';
+import { badOption } from './bad-option.ts';
+import { oneOf, SETTING_CHOICES, type SettingName, type Settings } from './node-setting.ts';
+
+type Rule = (typeof SETTING_CHOICES.tls)[number];
+
+export type TlsSettings = Omit<SecurityOptions, 'isOpen'>;
+
+/** Throws BAD_OPTION. */
+export function securityFrom(settings: Settings): TlsSettings {
+  const path = (name: SettingName): TlsPath | undefined => {
+    const setting = settings.get(name);
+    return setting && { path: setting.value, from: setting.from };
+  };
+  const [cert, key, ca] = [path('tls-cert'), path('tls-key'), path('tls-ca')];
+  const given = cert ?? key ?? ca;
+  const rule =
+    oneOf<Rule>(settings, 'tls', SETTING_CHOICES.tls) ?? (given === undefined ? 'off' : 'required');
+  const secret = path('cluster-secret-file');
+  if (rule === 'off') return { tls: undefined, isTlsRequired: false, secret };
+  if (cert === undefined) {
+    const from = (given ?? settings.get('tls'))?.from;
+    const fix = 'Give one with tls-cert: docs/tls.md shows how to make it.';
+    throw badOption(`${from} needs a certificate of this node`, fix);
+  }
+  return { tls: { cert, key: key ?? cert, ca }, isTlsRequired: rule === 'required', secret };
+}
+
+/** Whether other nodes must show who they are. */
+export function knowsPeers({ tls, isTlsRequired, secret }: TlsSettings): boolean {
+  return secret !== undefined || (isTlsRequired && tls?.ca !== undefined);
+}
+
+/**
+ * Nodes that speak TLS must be able to tell each other from strangers with a certificate. Throws
+ * BAD_OPTION.
+ */
+export function refuseBlindTls({ tls, secret }: TlsSettings): void {
+  if (tls === undefined || tls.ca !== undefined || secret !== undefined) return;
+  const why = `${tls.cert.from}: TLS between nodes needs more than their certificates`;
+  const fix = 'Add cluster-secret-file, or tls-ca with the authority that signs for the nodes.';
+  throw badOption(why, fix);
+}

@@ -1,0 +1,85 @@
+// Users from the settings of a node: the password of the user `default`, and the users of an ACL
+// file. access/user-precedence.ts says how they relate to the users of ACL SETUSER.
+
+import { readFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { DEFAULT_USER, OPEN_USER, type User, type UserRecord } from '../access/user.ts';
+import { changedUser, userFrom } from '../access/user-rules.ts';
+import { toByteString } from '../base/byte-text.ts';
+import { messageOf } from '../base/errors.ts';
+import { hashPasswordRules, type Passwords } from '../server/access/passwords.ts';
+import { CATALOG } from '../server/resp/command-table.ts';
+import { parseAclFile } from './acl-file.ts';
+import { badOption } from './bad-option.ts';
+import type { Settings } from './node-setting.ts';
+import { decoded } from './text-file.ts';
+
+export interface UserSources {
+  readonly aclFile: string | undefined;
+  readonly passwordFile: string | undefined;
+  /** KVORUM_PASSWORD. */
+  readonly password: string | undefined;
+}
+
+interface Given {
+  readonly settings: Settings;
+  readonly password: string | undefined;
+}
+
+/** Throws BAD_OPTION. */
+export function userSources({ settings, password }: Given): UserSources {
+  const passwordFile = settings.get('password-file');
+  if (password !== undefined && passwordFile !== undefined) {
+    const why = `there are two passwords: KVORUM_PASSWORD and ${passwordFile.from}`;
+    throw badOption(why, 'Keep one of them.');
+  }
+  if (password === '') throw badOption('KVORUM_PASSWORD is empty', 'Give it a value, or unset it.');
+  return { aclFile: settings.get('acl-file')?.value, passwordFile: passwordFile?.value, password };
+}
+
+/** The password in the settings, as it is typed; undefined if there is none. Throws BAD_OPTION. */
+export function passwordIn({ password, passwordFile }: UserSources): string | undefined {
+  return passwordFile === undefined ? password : passwordInFile(passwordFile);
+}
+
+/** The only line of the file that is not blank. Throws BAD_OPTION. */
+export function passwordInFile(path: string): string {
+  const { text } = decoded(readBytes(path), path);
+  const lines = text.split('\n').filter((line) => !/^[ \t]*$/.test(line));
+  const [password] = lines;
+  if (password !== undefined && lines.length === 1) return password;
+  const what = password === undefined ? 'is empty' : `has ${lines.length} lines`;
+  throw badOption(`the password file ${path} ${what}`, 'Write the password alone into it.');
+}
+
+/**
+ * Reads the users and hashes their passwords. A password that matches a hash of the same user in
+ * `known` keeps that hash. Rejects with BAD_OPTION.
+ */
+export async function configuredUsers(
+  sources: UserSources,
+  passwords: Passwords,
+  known: readonly UserRecord[] = [],
+): Promise<readonly User[]> {
+  const byName = Map.groupBy(known, ({ name }) => name);
+  const hash = (name: string, words: readonly string[], own: readonly string[] = []) => {
+    const secrets = byName.get(name)?.flatMap(({ rules = '' }) => userFrom(name, rules).secrets);
+    return hashPasswordRules(words, [...new Set([...own, ...(secrets ?? [])])], passwords);
+  };
+  const { aclFile } = sources;
+  const users = aclFile === undefined ? [] : await parseAclFile(readBytes(aclFile), aclFile, hash);
+  const password = passwordIn(sources);
+  if (password === undefined) return users;
+  const before = users.find(({ name }) => name === DEFAULT_USER) ?? OPEN_USER;
+  // The ACL file may have the same password, which must not get a second hash.
+  const rules = await hash(DEFAULT_USER, [`>${toByteString(password)}`], before.secrets);
+  return [...users.filter((user) => user !== before), changedUser(before, rules, CATALOG)];
+}
+
+function readBytes(path: string): Buffer {
+  try {
+    return readFileSync(resolve(path));
+  } catch (error) {
+    throw badOption(`cannot read ${path}: ${messageOf(error)}`, 'Check the path and its rights.');
+  }
+}

@@ -1,0 +1,203 @@
+// The topology by which a node with `--join` starts. At every start it asks a node of the cluster
+// to be a member with its present addresses. If its directory already belongs to the cluster, it
+// also starts when nobody answers, with the topology that it has there.
+//
+//   address → HTTP address: as given, or what the Redis port there says → POST /v1/members
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DEFAULT_USER } from '../access/user.ts';
+import { askNode } from '../admin/http-request.ts';
+import type { Login } from '../admin/login.ts';
+import { type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
+import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
+import { RespConnection } from '../client/resp-connection.ts';
+import type { NodeConfig } from '../config/node-config.ts';
+import { passwordIn } from '../config/user-sources.ts';
+import type { Disk, Log } from '../host/host.ts';
+import { readAuthorities } from '../host/tls-files.ts';
+import { readUndamagedRecord } from '../node/identity/cluster-identity.ts';
+import type { Node } from '../node/node.ts';
+import { copiesOf, type TopologyReport } from '../node/store.ts';
+import { readIdentity } from '../storage/open-engine.ts';
+import { type AgreedTopology, isPresent, type Topology } from '../topology/topology.ts';
+import { decodeTopology } from '../topology/topology-codec.ts';
+
+/** Nodes that start together with the one that joins are ready by then. */
+const PATIENCE_MS = 30_000;
+const REST_MS = 500;
+/** A change of the topology may take so long. */
+const JOIN_MS = 15_000;
+/** For a node that can start without an answer. */
+const BRIEF_MS = 2_000;
+/** First and longest pause between two searches for members that do not answer. */
+const SEARCH_MS = 1_000;
+const SEARCH_MS_MAX = 15_000;
+/** Refusals that another attempt would not change. */
+const FINAL: readonly ErrorCode[] = ['CONFIRMATION_REQUIRED', 'FOREIGN_DIRECTORY'];
+
+export interface JoinedCluster {
+  readonly topology: Topology;
+  /** Undefined if no member has answered, or if the cluster has no UUID. */
+  readonly clusterUuid?: ClusterUuid | undefined;
+}
+
+/** Rejects with BAD_OPTION if the cluster refuses this node, or with the last error of all. */
+export async function joinCluster(
+  config: NodeConfig,
+  disk: Disk,
+  log: Log,
+): Promise<JoinedCluster> {
+  const { keyspaces } = config.topology;
+  const identity = await readIdentity(disk);
+  const known = identity?.topology && decodeTopology(identity.topology);
+  const isMember = known?.members.some((each) => each.id === identity?.nodeId && isPresent(each));
+  const canStart = isMember || config.isListed;
+  const { number, membership, ...member } = config.member;
+  const body = {
+    ...member,
+    id: identity?.nodeId ?? member.id,
+    clusterId: identity?.clusterId,
+    keyspaces: copiesOf(keyspaces),
+    replace: config.replace,
+  };
+  const uuid = identity && (await readUndamagedRecord({ disk, log }))?.uuid;
+  const path = uuid === undefined ? '/v1/members' : `/v1/members?clusterUuid=${uuid}`;
+  const addresses = [...config.join, ...othersIn(known, member.name)];
+  const places = await placesAt(addresses, config);
+  const endMs = performance.now() + (canStart ? 0 : PATIENCE_MS);
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const timeoutMs = canStart ? BRIEF_MS : JOIN_MS;
+      const { agreed, clusterUuid } = await firstAnswer(places, (place) => {
+        return requestMembership({ ...place, timeoutMs }, path, body);
+      });
+      return { topology: { ...agreed, keyspaces }, clusterUuid };
+    } catch (error) {
+      if (hasCode(error, 'BAD_OPTION')) throw error;
+      const why = messageOf(error);
+      if (canStart) {
+        log.warn('started without news of the cluster', { why });
+        return { topology: known === undefined ? config.topology : { ...known, keyspaces } };
+      }
+      if (performance.now() > endMs || FINAL.some((code) => hasCode(error, code))) throw error;
+      if (attempt === 1) log.warn('not joined yet', { why });
+      await sleep(REST_MS);
+    }
+  }
+}
+
+/**
+ * Looks for members that do not answer, until the node is closed. If all nodes of a cluster were
+ * moved while they were stopped, they find each other by those that `--join` or the list names.
+ */
+export async function findMembers(config: NodeConfig, node: Node, isOver: () => boolean) {
+  const { join, isListed, member, topology } = config;
+  const listed = isListed ? topology.members.filter(({ name }) => name !== member.name) : [];
+  const addresses = [...join, ...listed.map(({ httpAddress }) => httpAddress)];
+  if (addresses.length === 0) return;
+  const places = await placesAt(addresses, config);
+  for (let restMs = SEARCH_MS; ; restMs = Math.min(2 * restMs, SEARCH_MS_MAX)) {
+    await sleep(restMs, undefined, { ref: false });
+    if (isOver()) return;
+    if (!node.members.isAnyMissing) restMs = SEARCH_MS;
+    else await Promise.allSettled(places.map((place) => learnFrom(place, node)));
+  }
+}
+
+async function learnFrom(place: Place, node: Node): Promise<void> {
+  const question = { ...place, timeoutMs: BRIEF_MS };
+  const http = await httpAddressOf(question);
+  const answer = await askNode({ ...callTo(http, '/v1/topology', question), method: 'GET' });
+  node.members.learnPlaces(answer as TopologyReport);
+}
+
+/** A node joins as the user whose password it has itself, by default as `default`. */
+function nodeLogin({ users }: NodeConfig): Login | undefined {
+  const password = passwordIn(users);
+  const user = process.env.KVORUM_USER ?? DEFAULT_USER;
+  return password === undefined ? undefined : { user, password };
+}
+
+/** The members that may be asked too. */
+function othersIn(known: AgreedTopology | undefined, name: string): Address[] {
+  const others = known?.members.filter((member) => member.name !== name && isPresent(member)) ?? [];
+  return others.map(({ httpAddress }) => httpAddress);
+}
+
+interface Place {
+  readonly address: Address;
+  /** Undefined: asked without TLS. */
+  readonly tls: { readonly ca: Buffer | undefined } | undefined;
+  readonly login: Login | undefined;
+}
+
+/** The addresses, with TLS as this node has it itself; with both while the cluster is moved. */
+async function placesAt(addresses: readonly Address[], config: NodeConfig): Promise<Place[]> {
+  const { tls, isTlsRequired } = config.security;
+  const login = nodeLogin(config);
+  const ca = tls?.ca && (await readAuthorities(tls.ca));
+  return addresses.flatMap((address) => [
+    ...(tls === undefined ? [] : [{ address, login, tls: { ca } }]),
+    ...(isTlsRequired ? [] : [{ address, login, tls: undefined }]),
+  ]);
+}
+
+/** Asks one after the other. Rejects with the first error if nobody answers. */
+async function firstAnswer<Answer>(
+  places: readonly Place[],
+  ask: (place: Place) => Promise<Answer>,
+): Promise<Answer> {
+  let first: unknown;
+  for (const place of places) {
+    try {
+      return await ask(place);
+    } catch (error) {
+      if (hasCode(error, 'BAD_OPTION')) throw error;
+      first ??= error;
+    }
+  }
+  throw first;
+}
+
+interface Question extends Place {
+  readonly timeoutMs: number;
+}
+
+async function requestMembership(question: Question, path: string, body: object) {
+  const http = await httpAddressOf(question);
+  const answer = await askNode({ ...callTo(http, path, question), method: 'POST', body });
+  const { topology, clusterUuid } = answer as { topology: unknown; clusterUuid?: string };
+  return {
+    agreed: decodeTopology(Buffer.from(JSON.stringify(topology))),
+    clusterUuid: clusterUuid === undefined ? undefined : asClusterUuid(clusterUuid),
+  };
+}
+
+function callTo(address: Address, path: string, { login, tls, timeoutMs }: Question) {
+  const url = new URL(path, `${tls === undefined ? 'http' : 'https'}://${address}`);
+  return { url, login, timeoutMs, ca: tls?.ca };
+}
+
+/** The HTTP address of the node that listens at `address`, for HTTP or for Redis clients. */
+async function httpAddressOf(question: Question): Promise<Address> {
+  const { address, tls, timeoutMs } = question;
+  try {
+    await askNode({ ...callTo(address, '/healthz', question), method: 'GET' });
+    return address;
+  } catch (error) {
+    if (!isOtherProtocol(error)) throw error;
+  }
+  const connection = await RespConnection.open(address, { timeoutMs, tls, login: question.login });
+  const info = String(await connection.send('INFO', 'kvorum'));
+  await connection.close();
+  const [, http] = /^http_address:(.+)$/m.exec(info) ?? [];
+  if (http !== undefined) return asAddress(http.trim());
+  const fix = 'Give the HTTP address of a node, such as 10.0.0.1:8001.';
+  throw new KvorumError('BAD_OPTION', `${address} does not say where its node serves HTTP`, fix);
+}
+
+/** Whether something answered, but not with HTTP. */
+function isOtherProtocol(error: unknown): boolean {
+  const cause = error instanceof Error ? error.cause : undefined;
+  return cause instanceof Error && 'code' in cause && String(cause.code).startsWith('HPE_');
+}

@@ -1,0 +1,113 @@
+// Tests the merge functions of keyspaces before a node serves with them. A module may have recorded
+// values beside it: those for `cart-merge.ts` are in `cart-merge.corpus`, one on each line as it
+// was stored. A line that begins with `base64:` holds bytes that are not text.
+
+import { basename } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { hasCode, messageOf } from '../base/errors.ts';
+import { readTextFile } from '../config/text-file.ts';
+import type { Jobs } from '../host/host.ts';
+import { nodeClock } from '../host/node-clock.ts';
+import { nodeJobs } from '../host/node-jobs.ts';
+import { MERGE_JOBS } from '../merge/guest-modules.ts';
+import { type Candidate, register } from '../merge/laws.ts';
+import type { MergeRule } from '../merge/merge-function.ts';
+import { badMerge } from '../merge/module-function.ts';
+
+/** Merging takes kilobytes; a function that needs more than this is out of control. */
+const HEAP_MB = 128;
+const BASE64 = 'base64:';
+
+export interface Tried {
+  readonly name: string;
+  /**
+   * Number of law checks; undefined for a built-in function, whose laws are tested with Kvorum
+   * itself.
+   */
+  readonly triedCount: number | undefined;
+  /** The file with the recorded values; undefined if the values were generated. */
+  readonly recordedIn: string | undefined;
+}
+
+export function triedText({ name, triedCount, recordedIn }: Tried): string {
+  if (triedCount === undefined) return `${name}: lawful, it comes with Kvorum`;
+  const values = recordedIn === undefined ? 'generated values' : `the values of ${recordedIn}`;
+  return `${name}: lawful, ${triedCount} equations hold on ${values}`;
+}
+
+/** Values from a running cluster. */
+export interface Stored {
+  readonly values: readonly Uint8Array[];
+  readonly keyspace: string;
+}
+
+/** The worker threads for modules of users. */
+export function guestJobs(): Jobs {
+  return nodeJobs({
+    directory: undefined,
+    modules: MERGE_JOBS,
+    heapMb: HEAP_MB,
+    loadsUserModules: true,
+  });
+}
+
+/** Tests each rule, also with the `stored` values. Rejects with BAD_MERGE or UNLAWFUL_MERGE. */
+export async function tryMerges(
+  guests: Jobs,
+  rules: readonly MergeRule[],
+  stored?: Stored,
+): Promise<Tried[]> {
+  const tried: Tried[] = [];
+  for (const { name, module } of rules) {
+    if (module === undefined) {
+      tried.push({ name, triedCount: undefined, recordedIn: undefined });
+      continue;
+    }
+    for (const candidate of candidatesOf(name, module, stored)) {
+      const triedCount = await register({ guests, clock: nodeClock() }, candidate);
+      const isRecorded = candidate.recorded.length > 0;
+      tried.push({ name, triedCount, recordedIn: isRecorded ? candidate.recordedIn : undefined });
+    }
+  }
+  return tried;
+}
+
+function candidatesOf(name: string, module: string, stored: Stored | undefined): Candidate[] {
+  const candidate = candidateOf(name, module);
+  if (stored === undefined || stored.values.length === 0) return [candidate];
+  const recordedIn = `keyspace "${stored.keyspace}"`;
+  return [candidate, { ...candidate, recorded: stored.values, recordedIn }];
+}
+
+function candidateOf(name: string, module: string): Candidate {
+  const path = fileURLToPath(module);
+  if (textOf(path) === undefined) {
+    const fix = 'Paths are relative to the configuration file.';
+    throw badMerge(`there is no merge function at ${path}`, fix);
+  }
+  const corpus = path.replace(/\.[^.]+$/, '.corpus');
+  const lines = textOf(corpus)?.split('\n') ?? [];
+  const recorded = lines.filter((line) => line !== '').map(valueIn);
+  const corpusName = basename(corpus);
+  return { name, module, recorded, recordedIn: corpusName, corpusName };
+}
+
+function valueIn(line: string): Buffer {
+  return line.startsWith(BASE64)
+    ? Buffer.from(line.slice(BASE64.length), 'base64')
+    : Buffer.from(line);
+}
+
+/**
+ * The text of a file; undefined if it does not exist. Throws BAD_OPTION if it is not text, or
+ * BAD_MERGE.
+ */
+function textOf(path: string): string | undefined {
+  try {
+    return readTextFile(path).text;
+  } catch (error) {
+    if (hasCode(error, 'BAD_OPTION')) throw error;
+    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+    throw badMerge(`cannot read ${path}: ${messageOf(error)}`, 'Check the path.', error);
+  }
+}

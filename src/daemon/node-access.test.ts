@@ -1,0 +1,192 @@
+// Users of files and users of ACL SETUSER, across restarts: the latest change wins. The nodes have
+// real files and data directories; the records of their cluster are a variable.
+
+import { deepEqual, equal, rejects } from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { until } from '../../test/support/until.ts';
+import type { UserRecord } from '../access/user.ts';
+import type { NodeConfig } from '../config/node-config.ts';
+import { nodeClock } from '../host/node-clock.ts';
+import { silentLog } from '../host/node-log.ts';
+import type { Node } from '../node/node.ts';
+import type { ChangeOutcome } from '../node/store.ts';
+import type { AccessControl } from '../server/access/access-control.ts';
+import { tokenHash } from '../server/access/passwords.ts';
+import { accessControlOf } from './node-access.ts';
+
+const VISITOR = { host: '127.0.0.1', client: '127.0.0.1:1', way: 'AUTH', describe: () => '' };
+const hashed = (password: string) => `#${tokenHash(password)}`;
+
+class Cluster {
+  hasMajority = true;
+  /** KVORUM_PASSWORD. */
+  password: string | undefined;
+  readonly #directory = mkdtempSync(join(tmpdir(), 'kvorum-users-'));
+  readonly #nodes = new Map<string, AccessControl>();
+  #records: readonly UserRecord[] = [];
+
+  constructor(t: TestContext) {
+    t.after(() => rmSync(this.#directory, { recursive: true }));
+  }
+
+  path(...names: string[]): string {
+    return join(this.#directory, ...names);
+  }
+
+  /** Starts or restarts a node with this ACL file, which all nodes share. */
+  async start(name: string, lines: string, host = '127.0.0.1'): Promise<AccessControl> {
+    writeFileSync(this.path('users.acl'), lines);
+    mkdirSync(this.path(name), { recursive: true });
+    const config = {
+      users: { aclFile: this.path('users.acl'), password: this.password },
+      dataDirectory: this.path(name),
+      ...{ clientBind: `${host}:1`, httpBind: `${host}:2`, peerBind: '127.0.0.1:3', security: {} },
+    } as NodeConfig;
+    const node = { members: { changeUsers: this.#changeUsers } } as Node;
+    const clock = nodeClock();
+    const hurried = { ...clock, after: (_: number, run: () => void) => clock.after(1, run) };
+    const parts = { clock: hurried, log: silentLog, running: () => node };
+    const access = await accessControlOf(config, parts);
+    this.#nodes.set(name, access);
+    access.follow(this.#records);
+    await access.publishSettings();
+    return access;
+  }
+
+  readonly #changeUsers: Node['members']['changeUsers'] = async (
+    change,
+  ): Promise<ChangeOutcome> => {
+    if (!this.hasMajority) return { kind: 'no-majority', voters: [], needed: 2 };
+    this.#records = change(this.#records);
+    for (const access of this.#nodes.values()) access.follow(this.#records);
+    return { kind: 'decided', topology: Buffer.alloc(0) };
+  };
+}
+
+/** The passwords `one`, `two` and `three` with which the user can log in. */
+function validPasswords(access: AccessControl, name: string): string[] {
+  const { secrets = [], isOn = false } = access.userCalled(name) ?? {};
+  return ['one', 'two', 'three'].filter((each) => isOn && secrets.includes(tokenHash(each)));
+}
+
+test('ACL SETUSER survives a restart, but not a change of the user in the file', async (t) => {
+  const cluster = new Cluster(t);
+  let n1 = await cluster.start('n1', 'user app on >one ~* +get');
+  await n1.setUser('app', ['+set']);
+  await n1.setUser('other', ['on', hashed('one')]);
+  n1 = await cluster.start(
+    'n1',
+    '# The same user.\r\nuser  app on >one ~* +GET\r\nuser new on\r\n',
+  );
+  equal(n1.rightsOf('app')?.allows('set'), true);
+  deepEqual(n1.overruled, ['app']);
+
+  n1 = await cluster.start('n1', 'user app on >two ~* +get');
+  equal(n1.rightsOf('app')?.allows('set'), false);
+  equal((await n1.login([{ name: 'app', password: 'two' }], VISITOR))?.name, 'app');
+  deepEqual(n1.overruled, []);
+  deepEqual(validPasswords(n1, 'other'), ['one']);
+  equal(readFileSync(cluster.path('n1', 'users'), 'utf8').includes('two"'), false);
+});
+
+test('a changed user that leaves the file is gone on all nodes, and can return', async (t) => {
+  const cluster = new Cluster(t);
+  const line = `user app on ${hashed('one')}`;
+  const n2 = await cluster.start('n2', line);
+  await (await cluster.start('n1', line)).setUser('app', [hashed('two')]);
+  equal((await cluster.start('n1', '')).userCalled('app'), undefined);
+  equal(n2.userCalled('app'), undefined);
+  equal((await cluster.start('wiped', '')).userCalled('app'), undefined);
+  await cluster.start('n1', line);
+  deepEqual(validPasswords(n2, 'app'), ['one']);
+});
+
+test('a node that returns with an outdated file changes nothing', async (t) => {
+  const cluster = new Cluster(t);
+  const line = `user app on ${hashed('one')}`;
+  await cluster.start('n2', line);
+  const n1 = await cluster.start('n1', line);
+  await n1.deleteUsers(['app']);
+  equal((await cluster.start('n2', line)).userCalled('app'), undefined);
+  equal((await cluster.start('new', line)).userCalled('app'), undefined);
+});
+
+test('a password is rotated without a moment in which the new one fails', async (t) => {
+  const cluster = new Cluster(t);
+  const line = (password: string) => `user default on ${hashed(password)} ~* +@all`;
+  const n1 = await cluster.start('n1', line('one'));
+  const n2 = await cluster.start('n2', line('one'));
+  await n1.setUser('default', [hashed('two')]);
+  deepEqual(validPasswords(n2, 'default'), ['one', 'two']);
+  writeFileSync(cluster.path('users.acl'), line('two'));
+  await n1.reload();
+  for (const node of [n1, n2]) deepEqual(validPasswords(node, 'default'), ['two']);
+  deepEqual(validPasswords(await cluster.start('n2', line('two')), 'default'), ['two']);
+});
+
+test('a new password ends a lock-out at once, and elsewhere when a majority is back', async (t) => {
+  const cluster = new Cluster(t);
+  const n2 = await cluster.start('n2', '');
+  await (await cluster.start('n1', '')).setUser('default', ['reset']);
+  cluster.hasMajority = false;
+  const n1 = await cluster.start('n1', `user default on ${hashed('three')} ~* +@all`);
+  deepEqual(validPasswords(n1, 'default'), ['three']);
+  deepEqual(validPasswords(n2, 'default'), []);
+  cluster.hasMajority = true;
+  // A later ACL SETUSER is not undone by the change that was waiting.
+  await n1.setUser('default', [hashed('one')]);
+  await n1.publishSettings();
+  deepEqual(validPasswords(n2, 'default'), ['one', 'three']);
+
+  cluster.hasMajority = false;
+  await cluster.start('n1', `user default on ${hashed('two')} ~* +@all`);
+  cluster.hasMajority = true;
+  await until('the change is published', () => validPasswords(n2, 'default').join() === 'two');
+});
+
+test('removing default from the file never opens the cluster', async (t) => {
+  const cluster = new Cluster(t);
+  const line = `user default on ${hashed('one')} ~* &* +@all`;
+  const exposed = await cluster.start('n2', line, '0.0.0.0');
+  writeFileSync(cluster.path('users.acl'), '');
+  await rejects(exposed.reload(), { code: 'BAD_OPTION' });
+  equal(exposed.isOpen, false);
+  await (await cluster.start('n1', line)).setUser('default', [hashed('two')]);
+  deepEqual(validPasswords(await cluster.start('n1', ''), 'default'), ['one', 'two']);
+});
+
+test('ACL LOAD undoes ACL SETUSER, and changes nothing if the file is wrong', async (t) => {
+  const cluster = new Cluster(t);
+  const n1 = await cluster.start('n1', `user app on ${hashed('one')}`);
+  await n1.setUser('app', [hashed('two')]);
+  await n1.reload();
+  deepEqual(validPasswords(n1, 'app'), ['one']);
+  writeFileSync(cluster.path('users.acl'), `user app on ${hashed('three')}\nuser b +gte`);
+  await rejects(n1.reload(), /users.acl:2/);
+  deepEqual(validPasswords(n1, 'app'), ['one']);
+});
+
+test('a damaged file of saved users is replaced', async (t) => {
+  const cluster = new Cluster(t);
+  await (await cluster.start('n1', 'user app on')).setUser('app', [hashed('one')]);
+  writeFileSync(cluster.path('n1', 'users'), '{"format":1,"users":[{"na');
+  deepEqual(validPasswords(await cluster.start('n1', 'user app on'), 'app'), ['one']);
+  equal((await cluster.start('n1', '')).userCalled('app'), undefined);
+});
+
+test('a password that both settings have does not make a restart a change', async (t) => {
+  const cluster = new Cluster(t);
+  cluster.password = 'one';
+  const line = 'user default on >one ~* +@all';
+  await (await cluster.start('n1', line)).setUser('default', ['-flushall']);
+  equal((await cluster.start('n1', line)).rightsOf('default')?.allows('flushall'), false);
+});
+
+test('removing a password removes each of its hashes', async (t) => {
+  const n1 = await new Cluster(t).start('n1', `user app on >one ${hashed('one')} ${hashed('two')}`);
+  await n1.setUser('app', ['<one']);
+  deepEqual(n1.userCalled('app')?.secrets, [tokenHash('two')]);
+});

@@ -1,0 +1,96 @@
+// Who may come in to a node: its users from the settings, and those that the cluster has decided.
+
+import { existsSync } from 'node:fs';
+import { DEFAULT_USER, type UserRecord } from '../access/user.ts';
+import { printable } from '../base/byte-text.ts';
+import { KvorumError, messageOf } from '../base/errors.ts';
+import { type NodeConfig, refuseOpenClients } from '../config/node-config.ts';
+import { readSavedUsers, saveUsers } from '../config/saved-users.ts';
+import { configuredUsers } from '../config/user-sources.ts';
+import type { Clock, Log } from '../host/host.ts';
+import { openNodeDisk } from '../host/node-disk.ts';
+import type { Node } from '../node/node.ts';
+import { AccessControl } from '../server/access/access-control.ts';
+import { Passwords } from '../server/access/passwords.ts';
+import { settingsAtStart, type UserSettingsSource } from '../server/access/user-settings.ts';
+import { CATALOG } from '../server/resp/command-table.ts';
+import { readIdentity } from '../storage/open-engine.ts';
+import { decodeTopology } from '../topology/topology-codec.ts';
+
+export type NodeAccess = AccessControl;
+
+interface Parts {
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Undefined while the node opens. */
+  readonly running: () => Node | undefined;
+}
+
+/**
+ * For the servers, which listen before the node is open: so the users are those that its directory
+ * knows. Rejects with BAD_OPTION.
+ */
+export async function accessControlOf(config: NodeConfig, parts: Parts): Promise<AccessControl> {
+  const decided = await decidedUsers(config.dataDirectory);
+  const saved = await readSavedUsers(config.dataDirectory).catch((error) => {
+    parts.log.warn('changes of users are not detected: send ACL LOAD', { why: messageOf(error) });
+    return undefined;
+  });
+  const access = await configuredAccess(config, parts, { decided, saved });
+  refuseOpenClients(config, access.newcomer.mayAll);
+  return access;
+}
+
+/** What a data directory knows of users. */
+interface StoredUsers {
+  readonly decided: readonly UserRecord[];
+  /** The users of the settings as the node last read them. */
+  readonly saved?: readonly UserRecord[] | undefined;
+}
+
+/** The same without a data directory. Rejects with BAD_OPTION. */
+export async function configuredAccess(
+  config: NodeConfig,
+  parts: Parts,
+  { decided, saved }: StoredUsers = { decided: [] },
+): Promise<AccessControl> {
+  const passwords = new Passwords();
+  const { clock, log, running } = parts;
+  const source: UserSettingsSource = {
+    hasFiles: (config.users.aclFile ?? config.users.passwordFile) !== undefined,
+    read: (known) => configuredUsers(config.users, passwords, known),
+    refuseOpenAccess: () => refuseOpenClients(config, true),
+    save: (users) => saveUsers(config.dataDirectory, users),
+  };
+  const settings = settingsAtStart(await source.read([...(saved ?? []), ...decided]), saved);
+  const access = new AccessControl({
+    ...{ catalog: CATALOG, passwords, clock, log, settings, source },
+    async changeUsers(change) {
+      const node = running();
+      if (node !== undefined) return await node.members.changeUsers(change);
+      throw new KvorumError('UNREACHABLE', 'this node is starting', 'Ask again in a second.');
+    },
+  });
+  access.follow(decided);
+  return access;
+}
+
+/** If the directory cannot be read, nobody comes in: the node will say why when it opens it. */
+async function decidedUsers(directory: string): Promise<readonly UserRecord[]> {
+  if (!existsSync(directory)) return [];
+  try {
+    const identity = await readIdentity(await openNodeDisk(directory));
+    return (identity?.topology && decodeTopology(identity.topology).users) ?? [];
+  } catch {
+    return [{ name: DEFAULT_USER }];
+  }
+}
+
+/** For a node that has opened: publishes what has changed, and says which settings do not apply. */
+export function applyUserSettings(access: AccessControl, log: Log): void {
+  void access.publishSettings();
+  const { overruled } = access;
+  if (overruled.length === 0) return;
+  const why = 'they were changed later, in the cluster; ACL LOAD applies the settings again';
+  log.warn('users in the settings are not read', { users: printable(overruled.join(' ')), why });
+}

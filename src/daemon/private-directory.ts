@@ -1,0 +1,55 @@
+// Makes an existing data directory private to its owner. New files and directories are created
+// private (host/node-disk.ts); those of earlier releases, and directories that an operator has
+// created, usually are readable by every user of the machine.
+//
+// `--data` may name a directory that also serves other purposes, such as a home directory. So only
+// the files of the node are changed, and the directory only if it contains nothing else.
+
+import { chmod, readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { messageOf } from '../base/errors.ts';
+import { SAVED_USERS_NAME } from '../config/saved-users.ts';
+import type { Log } from '../host/host.ts';
+import { LOCK_NAME_PREFIX } from '../host/node-disk.ts';
+import { errnoOf } from '../host/node-disk-file.ts';
+import { isNodeFile } from '../storage/open-engine.ts';
+import { isSetAsideFolder } from './set-aside.ts';
+
+const GROUP_AND_OTHERS = 0o077;
+/** Marks a directory that several users share, such as /tmp. */
+const STICKY = 0o1000;
+/** File systems create this entry in the root of a volume. */
+const VOLUME_ENTRY = 'lost+found';
+
+/** Never rejects: a file system that has no permissions must not keep a node from starting. */
+export async function makePrivate(directory: string, log: Pick<Log, 'warn'>): Promise<void> {
+  try {
+    const entries = await readdir(directory);
+    const names = entries.filter((name) => name !== VOLUME_ENTRY && !isSetAsideFolder(name));
+    const own = names.filter(isOwnFile);
+    if (own.length === names.length) await restrictToOwner(directory);
+    for (const name of own) await restrictToOwner(join(directory, name));
+  } catch (error) {
+    log.warn('data directory not made private', { directory, why: messageOf(error) });
+  }
+}
+
+function isOwnFile(name: string): boolean {
+  const isSavedUsers = name === SAVED_USERS_NAME || name === `${SAVED_USERS_NAME}.new`;
+  return isNodeFile(name) || isSavedUsers || name.startsWith(LOCK_NAME_PREFIX);
+}
+
+/** Takes the permissions of group and others away, except from a directory that they share. */
+export async function restrictToOwner(path: string): Promise<void> {
+  try {
+    const status = await stat(path);
+    // The root of a Kubernetes volume belongs to root, and the node reaches it through its group.
+    const isShared = status.uid !== process.geteuid?.() || (status.mode & STICKY) !== 0;
+    if (status.isDirectory() && isShared) return;
+    const mode = status.mode & 0o7777;
+    if ((mode & GROUP_AND_OTHERS) !== 0) await chmod(path, mode & ~GROUP_AND_OTHERS);
+  } catch (error) {
+    // The storage engine is running, and may have deleted the file.
+    if (errnoOf(error) !== 'ENOENT') throw error;
+  }
+}

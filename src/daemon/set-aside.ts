@@ -1,0 +1,55 @@
+// The subdirectories in which a node keeps what it had stored before it rejoined its cluster
+// (node/identity/rejoin.ts). Only an operator deletes them, and status warns until then.
+
+import { existsSync } from 'node:fs';
+import { readdir, rename } from 'node:fs/promises';
+import { join } from 'node:path';
+import { openNodeDisk } from '../host/node-disk.ts';
+import { diskError } from '../host/node-disk-file.ts';
+import type { MoveFiles } from '../node/identity/rejoin.ts';
+import type { ClusterWarning } from '../node/store.ts';
+
+const PREFIX = 'set-aside-';
+/** Ends the name of a subdirectory without keys, users or functions, which needs no attention. */
+const EMPTY_SUFFIX = '-empty';
+
+export function nameSetAsideFolder(wallMs: number, hasData: boolean): string {
+  const time = new Date(wallMs).toISOString().replace(/[-:.]/g, '');
+  return `${PREFIX}${time}${hasData ? '' : EMPTY_SUFFIX}`;
+}
+
+export function isSetAsideFolder(name: string): boolean {
+  return name.startsWith(PREFIX);
+}
+
+/** The returned function rejects with DISK_FULL or IO_ERROR. */
+export function fileMoverFor(directory: string): MoveFiles {
+  return async (names, folder) => {
+    const target = await openNodeDisk(join(directory, folder));
+    const moved = new Set(await target.list());
+    for (const name of names.filter((each) => !moved.has(each))) {
+      await rename(join(directory, name), join(directory, folder, name)).catch((error) => {
+        throw diskError(name, error);
+      });
+    }
+    await target.syncDirectory();
+    await (await openNodeDisk(directory)).syncDirectory();
+  };
+}
+
+/** Resolves with a function that warns of each subdirectory with data, as long as it exists. */
+export async function watchSetAside(
+  directory: string,
+  nodeName: string,
+): Promise<() => ClusterWarning[]> {
+  const paths = (await readdir(directory))
+    .filter((name) => isSetAsideFolder(name) && !name.endsWith(EMPTY_SUFFIX))
+    .map((name) => join(directory, name));
+  const describe = (path: string): ClusterWarning => {
+    const message =
+      `${nodeName} accepted writes before it found its cluster again, and the cluster lacks ` +
+      `them: they are kept in ${path}; recover them (docs/disks.md), then move that directory away`;
+    return { kind: 'set-aside', name: nodeName, message };
+  };
+  return () => paths.filter((path) => existsSync(path)).map(describe);
+}

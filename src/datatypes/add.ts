@@ -1,0 +1,34 @@
+// INCR and its family, and INCRBYFLOAT.
+
+import { integer64, isInteger64 } from '../base/integer64.ts';
+import type { Edited, ValueBefore } from './edited.ts';
+import { malformed, NOT_AN_INTEGER, refused, valued } from './edited.ts';
+import { longDouble, longDoubleText, sumOf } from './long-double.ts';
+
+const OVERFLOW = refused('ERR increment or decrement would overflow');
+const NOT_A_FLOAT = 'ERR value is not a valid float';
+const INFINITE = refused('ERR increment would produce NaN or Infinity');
+
+/** Words: the number to add. */
+export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefined): Edited {
+  const added = integer64(by);
+  if (added === undefined) return malformed(NOT_AN_INTEGER);
+  const old = before === undefined ? 0n : integer64(before.value);
+  if (old === undefined) return refused(NOT_AN_INTEGER);
+  const sum = old + added;
+  if (!isInteger64(sum)) return OVERFLOW;
+  const value = Buffer.from(String(sum));
+  return { answer: sum, next: { length: value.length, make: () => value, effect: added } };
+}
+
+/** Words: the number to add. */
+export function addFloat([by]: readonly Buffer[], before: ValueBefore | undefined): Edited {
+  const added = longDouble(by?.toString('latin1') ?? '');
+  if (added === undefined) return malformed(NOT_A_FLOAT);
+  const old = longDouble(before?.value.toString('latin1') ?? '0');
+  if (old === undefined) return refused(NOT_A_FLOAT);
+  const sum = sumOf(old, added);
+  if (sum === 'infinite') return INFINITE;
+  const text = longDoubleText(sum);
+  return valued(text, text);
+}

@@ -1,0 +1,76 @@
+// APPEND, SETRANGE and SETBIT.
+
+import { integer64 } from '../base/integer64.ts';
+import type { EditAnswer, Edited, ValueBefore } from './edited.ts';
+import {
+  answered,
+  EMPTY,
+  malformed,
+  NOT_AN_INTEGER,
+  STRING_BYTES_MAX,
+  TOO_LONG,
+} from './edited.ts';
+
+const OFFSET_REFUSED = malformed('ERR offset is out of range');
+const BIT_OFFSET_REFUSED = malformed('ERR bit offset is not an integer or out of range');
+const BIT_REFUSED = malformed('ERR bit is not an integer or out of range');
+
+/** Words: the bytes to append. */
+export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
+  const old = before?.value ?? EMPTY;
+  const length = old.length + tail.length;
+  if (length > STRING_BYTES_MAX) return TOO_LONG;
+  return { answer: length, next: { length, make: () => Buffer.concat([old, tail], length) } };
+}
+
+/** Words: an offset, and the bytes to write there. */
+export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
+  const offset = integer64(at);
+  if (offset === undefined) return malformed(NOT_AN_INTEGER);
+  if (offset < 0n) return OFFSET_REFUSED;
+  const old = before?.value ?? EMPTY;
+  if (bytes.length === 0) return answered(old.length);
+  if (offset + BigInt(bytes.length) > STRING_BYTES_MAX) return TOO_LONG;
+  const from = Number(offset);
+  const length = Math.max(old.length, from + bytes.length);
+  return changed(old, length, length, (value) => bytes.copy(value, from));
+}
+
+/** Words: an offset in bits, and 0 or 1. */
+export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): Edited {
+  const offset = bitOffset(at);
+  if (offset === undefined) return BIT_OFFSET_REFUSED;
+  const wanted = integer64(bit);
+  if (wanted !== 0n && wanted !== 1n) return BIT_REFUSED;
+  const old = before?.value ?? EMPTY;
+  const place = Math.floor(offset / 8);
+  const mask = 0x80 >> (offset % 8);
+  const answer = ((old[place] ?? 0) & mask) === 0 ? 0 : 1;
+  return changed(old, Math.max(old.length, place + 1), answer, (value) => {
+    const byte = value[place] as number;
+    value[place] = wanted === 1n ? byte | mask : byte & ~mask;
+  });
+}
+
+/** An offset in bits as Redis accepts it; undefined if it is none. */
+export function bitOffset(word: Buffer | undefined): number | undefined {
+  const offset = integer64(word);
+  const isIn = offset !== undefined && offset >= 0n && offset / 8n < STRING_BYTES_MAX;
+  return isIn ? Number(offset) : undefined;
+}
+
+/** The value before, filled up with zeros to `length`, and then changed. */
+export function changed(
+  old: Buffer,
+  length: number,
+  answer: EditAnswer,
+  change: (value: Buffer) => void,
+): Edited {
+  const make = () => {
+    const value = Buffer.alloc(length);
+    old.copy(value);
+    change(value);
+    return value;
+  };
+  return { answer, next: { length, make } };
+}

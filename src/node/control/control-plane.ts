@@ -1,0 +1,99 @@
+// The parts of a node that change the topology: the proposer, the steward, and everything that asks
+// the steward for a change. No client request passes through them.
+
+import type { Acceptor } from '../../consensus/acceptor.ts';
+import { Proposer } from '../../consensus/proposer.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { Ask } from '../../replication/tombstone-gc/purge-round.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { ClusterIdentity } from '../identity/cluster-identity.ts';
+import type { NodeOptions } from '../node-options.ts';
+import type { RemotePeers } from '../transport/remote-peers.ts';
+import { Relocation } from './address-updater.ts';
+import { Steward } from './controller.ts';
+import { HeatWatch } from './hot-node-detector.ts';
+import { MemberChanges } from './member-changes.ts';
+import { MoveProgress } from './move-progress.ts';
+import { type ScaleReport, Scaler, scaleOf } from './scaler.ts';
+import type { StopReservations } from './stop-reservations.ts';
+import type { TopologyFollower } from './topology-follower.ts';
+
+export interface ControlPlaneDependencies {
+  readonly context: ReplicationContext;
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly peers: RemotePeers;
+  readonly voter: Acceptor;
+  readonly follower: TopologyFollower;
+  readonly reservations: StopReservations;
+  /** Returns a function that sends requests to any member, this node included, with a timeout. */
+  askWithin(budgetMs: number): Ask;
+}
+
+/** Longer than most load peaks, because moving slots away and back costs more than it saves. */
+const RELIEVE_AFTER_MS = 10 * 60_000;
+
+export class ControlPlane {
+  readonly proposer: Proposer;
+  readonly steward: Steward;
+  readonly members: MemberChanges;
+  readonly #map: ClusterMap;
+  readonly #moves: MoveProgress;
+  /** Undefined without autoscaling. */
+  readonly #scaler: Scaler | undefined;
+  readonly #heat: HeatWatch | undefined;
+  readonly #relocation: Relocation | undefined;
+
+  constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
+    const { context, map, identity, peers, voter, follower, reservations, askWithin } =
+      dependencies;
+    const { clock, engine, log, random, requestMs, traffic } = context;
+    this.#map = map;
+    this.proposer = new Proposer({
+      ...{ clock, random, number: map.selfNumber, answerMs: requestMs },
+      ask: (member, request, budgetMs) => askWithin(budgetMs)(member, request),
+      takesDecrees: (member) => peers.supports(member, 'decrees'),
+    });
+    const steward = new Steward({
+      ...{ map, clock, log, follower },
+      ...{ decrees: this.proposer, ask: askWithin(requestMs) },
+      vote: () => voter.vote(),
+      slotBytes: () => this.#moves.slotBytes,
+    });
+    this.steward = steward;
+    const { addresses, scaling, relieveAfterMs: afterMs = RELIEVE_AFTER_MS } = options;
+    if (Number.isFinite(afterMs)) {
+      this.#heat = new HeatWatch({ map, clock, log, steward, traffic, afterMs });
+    }
+    this.#relocation = addresses && new Relocation({ map, clock, log, steward, addresses });
+    this.#moves = new MoveProgress(map, clock, engine);
+    const progress = this.#moves;
+    this.members = new MemberChanges({ map, identity, peers, reservations, steward, progress });
+    this.#scaler = scaling && new Scaler({ map, clock, log, steward, options: scaling });
+  }
+
+  /** The present and the wanted number of nodes. */
+  get scale(): ScaleReport {
+    return this.#scaler?.report ?? scaleOf(this.#map);
+  }
+
+  start(): void {
+    this.steward.follow();
+    this.#relocation?.start();
+    this.#heat?.start();
+    this.#scaler?.start();
+  }
+
+  /** Must be called after the cluster map has taken a new topology. */
+  followTopology(): void {
+    this.#moves.follow();
+    this.steward.follow();
+  }
+
+  async close(): Promise<void> {
+    this.steward.close();
+    this.#relocation?.close();
+    this.#heat?.close();
+    await this.#scaler?.close();
+  }
+}

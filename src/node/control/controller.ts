@@ -1,0 +1,422 @@
+// Brings the cluster from one topology to the next. The steward is the first voter that seems
+// alive. Two nodes that both take themselves for it are slow, never wrong: the voters decide each
+// epoch once.
+//
+// In every round it asks all nodes how far they are. When those with slots have taken the present
+// topology, it proposes the next step of the slots that move; when all slots rest and a member has
+// too many or too few of them, it makes a plan.
+//
+// Every voter also finishes a decision whose proposer has crashed or given up. Otherwise it would
+// take effect with the next change, perhaps months later, and name voters that are long gone.
+
+import { messageOf } from '../../base/errors.ts';
+import { SlotSet } from '../../base/slot-set.ts';
+import { UNKNOWN_BIRTH, type Vote } from '../../consensus/acceptor.ts';
+import { type Decision, type Proposal, quorumOf } from '../../consensus/proposer.ts';
+import type { Clock, Log, Timer } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Answer } from '../../protocol/cluster-view.ts';
+import type { TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
+import { slotsTakenBy } from '../../replication/repair/hand-over.ts';
+import {
+  isBalanced,
+  type Progress,
+  planned,
+  renewed,
+  stepAfter,
+  waveOf,
+  withAway,
+  withLastOfLost,
+  withVoters,
+} from '../../topology/steps.ts';
+import {
+  type AgreedTopology,
+  balancedCopies,
+  isAwaited,
+  isPresent,
+  type PlacedTopology,
+  type Voter,
+} from '../../topology/topology.ts';
+import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { TopologyFollower } from './topology-follower.ts';
+
+/** Pause between two rounds. */
+const ROUND_MS = 500;
+/** Slots move on without a member that is down for so long. Most restarts take less. */
+const AWAY_MS = 10_000;
+/** No heartbeat takes as long, through whichever members it comes. */
+const SILENT_MS = 6_000;
+/** After this time some member must still hear it. */
+const HEARD_MS = 10_000;
+/** Time limit for deciding one topology. */
+const DECIDE_MS = 10_000;
+
+export interface StewardParts {
+  readonly map: ClusterMap;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly follower: TopologyFollower;
+  readonly decrees: Decrees;
+  /** What this node has promised and accepted as a voter. */
+  readonly vote: () => Promise<Vote | undefined>;
+  /** Average size of a slot on this node; undefined if it has none. */
+  readonly slotBytes: () => number | undefined;
+  /** Sends a request to any member, including this node. */
+  readonly ask: (member: MemberIndex, request: TopologyRequest) => Promise<Answer>;
+}
+
+/** What decides: see consensus/proposer.ts. */
+export interface Decrees {
+  decide(proposal: Proposal, limitMs: number): Promise<Decision>;
+  birthsOf(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>>;
+  unknownTo(members: readonly MemberIndex[]): readonly MemberIndex[];
+}
+
+export class Steward {
+  readonly #parts: StewardParts;
+  #timer: Timer | undefined;
+  #isClosed = false;
+  /** Monotonic time since which this node finds members down. */
+  readonly #downSinceMs = new Map<MemberIndex, number>();
+  /** By which topologies name this node as a voter; undefined until it was read. */
+  #birth: number | undefined;
+  /** Monotonic time of the next look at the vote of this node. */
+  #voteDueMs: number;
+
+  constructor(parts: StewardParts) {
+    this.#parts = parts;
+    this.#voteDueMs = parts.clock.monotonicMs() + DECIDE_MS;
+  }
+
+  /** Call this regularly. */
+  tick(nowMs: number): void {
+    if (nowMs < this.#voteDueMs || this.#isClosed) return;
+    const { clock, log } = this.#parts;
+    this.#voteDueMs = Number.POSITIVE_INFINITY;
+    this.#finishAccepted()
+      .catch((error) => log.warn('topology not changed', { why: messageOf(error) }))
+      .finally(() => {
+        this.#voteDueMs = clock.monotonicMs() + DECIDE_MS;
+      });
+  }
+
+  async #finishAccepted(): Promise<void> {
+    const { map } = this.#parts;
+    if (!map.topology.voters.some(({ member }) => member === map.self)) return;
+    const vote = await this.#parts.vote();
+    if (vote?.accepted === undefined || vote.epoch !== map.epoch + 1) return;
+    const next = decodeTopology(vote.accepted.value);
+    const voters = decidersOf(map.topology, next);
+    const alive = voters.filter(({ member }) => map.isAlive(member));
+    if (alive.length >= quorumOf(voters)) await this.#propose(next, DECIDE_MS);
+  }
+
+  /** Call this at the start, and whenever the topology has changed. */
+  follow(): void {
+    this.#timer?.cancel();
+    if (hasWork(this.#parts.map.topology) || this.#lacksVote()) this.#later();
+  }
+
+  #later(): void {
+    if (!this.#isClosed) this.#timer = this.#parts.clock.about(ROUND_MS, () => this.#run());
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  /**
+   * Has the cluster decide what `change` makes of its topology, whoever changes it meanwhile.
+   * Resolves with the decision: the topology in which the change stands, or why there is none. If
+   * `change` returns the topology itself, there is nothing to decide. Rejects with what it throws.
+   */
+  async change(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
+    const { clock, map } = this.#parts;
+    const endMs = clock.monotonicMs() + DECIDE_MS;
+    for (;;) {
+      const { topology } = map;
+      const wanted = change(topology);
+      if (wanted === topology && (await this.#isLatest(topology))) {
+        return { kind: 'decided', topology, isOurs: true };
+      }
+      if (map.topology !== topology) continue;
+      // If a member does not answer, only another epoch proves that this was the latest.
+      const next = wanted === topology ? renewed(topology) : wanted;
+      const decision = await this.#propose(next, endMs - clock.monotonicMs());
+      if (decision.kind !== 'decided' || decision.isOurs) return decision;
+      if (clock.monotonicMs() >= endMs) return { kind: 'no-majority' };
+    }
+  }
+
+  /**
+   * Gives the cluster a topology that its voters have not decided, because most of them are lost.
+   * It names new ones, of the members that answer. Only an operator can know that the others never
+   * come back: if they do, there are two clusters.
+   */
+  async recover(change: (topology: AgreedTopology) => AgreedTopology): Promise<void> {
+    const { decrees, follower, map } = this.#parts;
+    await this.#states(); // whoever has a later topology tells it
+    const births = await decrees.birthsOf(map.present.filter((member) => map.isAlive(member)));
+    const next = withLastOfLost(change(map.topology), map.beyondIncarnation);
+    follower.take(encodeTopology(withVoters({ ...next, voters: [] }, births)));
+    await Promise.all([this.#states(), follower.remembers(next.epoch)]);
+  }
+
+  /** Those of the voters that say that they have lost their votes, with their disks. */
+  async withoutVote(voters: readonly Voter[]): Promise<Voter[]> {
+    const { decrees, map } = this.#parts;
+    const alive = voters.map(({ member }) => member).filter((member) => map.isAlive(member));
+    const births = await decrees.birthsOf(alive);
+    return voters.filter(({ member, birth }) => {
+      return birth !== UNKNOWN_BIRTH && (births.get(member) ?? birth) !== birth;
+    });
+  }
+
+  /**
+   * Whether no member hears of this one. It may be alive although this node does not reach it, or
+   * has not heard of it yet because it has just started.
+   */
+  async isSilent(member: MemberIndex): Promise<boolean> {
+    const { clock, map } = this.#parts;
+    const fromMs = clock.monotonicMs();
+    while (!map.isAlive(member)) {
+      const nowMs = clock.monotonicMs();
+      const silentMs = map.gossip.detector.silentMs(member, nowMs) ?? nowMs - fromMs;
+      if (silentMs >= SILENT_MS) return true;
+      if (nowMs - fromMs >= HEARD_MS) return false;
+      await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+    }
+    return false;
+  }
+
+  async #run(): Promise<void> {
+    const { log, map } = this.#parts;
+    const { epoch } = map;
+    try {
+      if (this.#lacksVote()) await this.#renewVote();
+      if (this.isSteward) await this.#step();
+    } catch (error) {
+      log.warn('topology not changed', { why: messageOf(error) });
+    }
+    if (map.epoch === epoch) this.follow();
+  }
+
+  /** Whether the topology names this node as a voter, but as one with another directory. */
+  #lacksVote(): boolean {
+    const { self, topology } = this.#parts.map;
+    const own = topology.voters.find(({ member }) => member === self);
+    return own !== undefined && own.birth !== UNKNOWN_BIRTH && own.birth !== this.#birth;
+  }
+
+  /** After the loss of its disk a voter has no vote, until another topology names it anew. */
+  async #renewVote(): Promise<void> {
+    const { decrees, map } = this.#parts;
+    this.#birth ??= (await decrees.birthsOf([map.self])).get(map.self);
+    if (this.#birth !== undefined && this.#lacksVote()) await this.change(renewed);
+  }
+
+  /** Whether members or slots are on their way. */
+  get hasWork(): boolean {
+    return hasWork(this.#parts.map.topology);
+  }
+
+  get isSteward(): boolean {
+    const { map } = this.#parts;
+    return map.topology.voters.find(({ member }) => map.isAlive(member))?.member === map.self;
+  }
+
+  async #step(): Promise<void> {
+    const { map } = this.#parts;
+    const { topology } = map;
+    const states = await this.#states();
+    if (map.topology !== topology) return;
+    const away = this.#away(states);
+    if (away === 'unknown') return;
+    if (away !== undefined) {
+      await this.#propose(withAway(topology, away), DECIDE_MS);
+      return;
+    }
+    const isResting = topology.placement.moving === undefined;
+    const next =
+      isResting && !isBalanced(topology)
+        ? planned(topology, balancedCopies(topology.configured))
+        : stepAfter(topology, this.#progressOf(states));
+    if (next !== undefined) await this.#propose(next, DECIDE_MS);
+  }
+
+  /**
+   * The members that are to be away in the next topology; undefined if they are so already, and all
+   * others have taken the present one. `unknown` while it waits for one of them.
+   */
+  #away(
+    states: ReadonlyMap<MemberIndex, TopologyReply>,
+  ): ReadonlySet<MemberIndex> | 'unknown' | undefined {
+    const { clock, map } = this.#parts;
+    const { epoch, members, slotHolders } = map.topology;
+    const nowMs = clock.monotonicMs();
+    const away = new Set<MemberIndex>();
+    let hasChanged = false;
+    for (const [index, member] of members.entries()) {
+      if (map.isAlive(index)) this.#downSinceMs.delete(index);
+      else if (!this.#downSinceMs.has(index)) this.#downSinceMs.set(index, nowMs);
+      const taken = states.get(index)?.taken ?? map.gossip.heartbeat(index).epoch;
+      if (!isAwaited(member, taken)) {
+        if (isPresent(member)) away.add(index);
+        continue;
+      }
+      if (taken === epoch && states.has(index)) {
+        if (member.awayIn !== undefined) hasChanged = true;
+        continue;
+      }
+      if (!slotHolders.includes(index)) continue;
+      if (nowMs - (this.#downSinceMs.get(index) ?? nowMs) < AWAY_MS) return 'unknown';
+      away.add(index);
+      hasChanged = true;
+    }
+    return hasChanged ? away : undefined;
+  }
+
+  /**
+   * Whether most voters answer, and know no later topology. A change that is being decided may be
+   * missing.
+   */
+  async isInTouch(): Promise<boolean> {
+    const { map } = this.#parts;
+    const { topology } = map;
+    const states = await this.#states();
+    const answering = topology.voters.filter(({ member }) => states.has(member));
+    return map.topology === topology && 2 * answering.length > topology.voters.length;
+  }
+
+  /** Whether no member knows a later topology. False unless all of them answer. */
+  async #isLatest(topology: PlacedTopology): Promise<boolean> {
+    const { map } = this.#parts;
+    if (!map.present.every((member) => map.isAlive(member))) return false;
+    const states = await this.#states();
+    return map.topology === topology && map.present.every((member) => states.has(member));
+  }
+
+  /**
+   * Asks all members how far they are, and brings them the present topology. That keeps a node busy
+   * for some milliseconds, so they get it one after the other, and requests find the others free.
+   * The newest members are the first: they take over slots.
+   */
+  async #states(): Promise<ReadonlyMap<MemberIndex, TopologyReply>> {
+    const { ask, follower, map } = this.#parts;
+    const states = new Map<MemberIndex, TopologyReply>();
+    const { epoch } = map;
+    let lastTurn: Promise<unknown> = Promise.resolve();
+    const exchange = async (member: MemberIndex, topology?: Buffer) => {
+      const answer = await ask(member, { kind: 'exchange-topology', epoch, topology });
+      if (answer.kind !== 'topology') return;
+      states.set(member, answer);
+      if (answer.topology !== undefined) follower.take(answer.topology);
+    };
+    const asked = map.present.toReversed().map((member) => {
+      if (map.gossip.heartbeat(member).epoch >= epoch) return exchange(member);
+      if (!map.isAlive(member)) return exchange(member, follower.encoded);
+      const turn = lastTurn.then(() => exchange(member, follower.encoded));
+      lastTurn = turn;
+      return turn;
+    });
+    await Promise.all(asked);
+    return states;
+  }
+
+  #progressOf(states: ReadonlyMap<MemberIndex, TopologyReply>): Progress {
+    const { map } = this.#parts;
+    const { topology } = map;
+    let open = SlotSet.NONE;
+    for (const member of map.present) {
+      const bits = states.get(member)?.handedOver;
+      const taken = bits === undefined ? SlotSet.NONE : SlotSet.ofBits(bits);
+      for (const { number } of topology.configured) {
+        if (topology.twinOf(number) !== number) continue;
+        open = open.union(slotsTakenBy(map, number, member).without(taken));
+      }
+    }
+    return {
+      heldUp: topology.slotsWhere((slot) => topology.holdingUp(slot).length > 0),
+      handedOver: SlotSet.ALL.without(open),
+      lastOf: (member) => {
+        const { incarnation, keepsForOthers } = states.get(member) ?? {};
+        return keepsForOthers === false ? incarnation : undefined;
+      },
+      wave: waveOf(this.#parts.slotBytes() ?? Number.POSITIVE_INFINITY),
+    };
+  }
+
+  async #propose(next: AgreedTopology, limitMs: number): Promise<Outcome> {
+    const { decrees, follower, map } = this.#parts;
+    const { topology } = map;
+    const voters = decidersOf(topology, next);
+    const followers = map.present.filter((member) => !isLostIn(next, member));
+    const members = decrees.unknownTo(followers);
+    if (members.length > 0) return { kind: 'unknown-to', members };
+    const births = await this.#births(voters, limitMs);
+    if (births === undefined) return { kind: 'no-majority' };
+    const complete = withLastOfLost(withVoters(next, births), map.beyondIncarnation);
+    const value = encodeTopology(complete);
+    const proposal = { epoch: next.epoch, value, voters, followers };
+    const decision = await decrees.decide(proposal, limitMs);
+    if (decision.kind !== 'decided') return decision;
+    const decided = decodeTopology(decision.value);
+    follower.take(decision.value);
+    // Whoever hears that it is decided may rely on that, also after a power failure of all nodes.
+    await Promise.all([this.#states(), follower.remembers(decision.epoch)]);
+    return { kind: 'decided', topology: decided, isOurs: decision.value.equals(value) };
+  }
+
+  /**
+   * The births of the members that answer. Waits for all voters whose births are unknown: they must
+   * agree in any case, and without them the next topology could name a single voter, whose disk
+   * would then be the last that can decide anything.
+   */
+  async #births(
+    voters: readonly Voter[],
+    limitMs: number,
+  ): Promise<ReadonlyMap<MemberIndex, number> | undefined> {
+    const { clock, decrees, map } = this.#parts;
+    const endMs = clock.monotonicMs() + limitMs;
+    for (;;) {
+      const births = await decrees.birthsOf(map.present.filter((member) => map.isAlive(member)));
+      if (voters.every(({ member, birth }) => birth !== UNKNOWN_BIRTH || births.has(member))) {
+        return births;
+      }
+      if (clock.monotonicMs() + ROUND_MS >= endMs) return undefined;
+      await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+    }
+  }
+}
+
+/**
+ * The voters that decide `next`. Those of the first epoch must all agree (see Proposer), but one
+ * that is declared lost never will. Any two groups that remain have a member in common.
+ */
+export function decidersOf({ voters }: AgreedTopology, next: AgreedTopology): readonly Voter[] {
+  const left = voters.filter(({ member, birth }) => {
+    return birth !== UNKNOWN_BIRTH || !isLostIn(next, member);
+  });
+  return 2 * left.length > voters.length ? left : voters;
+}
+
+function isLostIn({ members }: AgreedTopology, member: MemberIndex): boolean {
+  return members[member]?.membership === 'lost';
+}
+
+/** Whether the members and their slots are not yet as they should be. */
+function hasWork(topology: AgreedTopology): boolean {
+  const isLeaving = topology.members.some(({ membership }) => membership === 'leaving');
+  return isLeaving || topology.placement.moving !== undefined || !isBalanced(topology);
+}
+
+export type Outcome =
+  | {
+      readonly kind: 'decided';
+      readonly topology: AgreedTopology;
+      /** Whether it is what was proposed, and not what another node proposed at the same time. */
+      readonly isOurs: boolean;
+    }
+  | Exclude<Decision, { readonly kind: 'decided' }>;

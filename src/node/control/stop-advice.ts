@@ -1,0 +1,99 @@
+// Whether a node may stop for a while, as an operator asks before each step of a rolling restart.
+//
+// This node may have heard of a trouble later than others. So a node that seems suspect, or was not
+// heard yet, counts as down here, though requests are still sent to a suspect one.
+
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { memberHealth } from '../cluster-info.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import { servedRequests } from '../served-requests.ts';
+
+export interface StopAdvice {
+  readonly isSafe: boolean;
+  /** Why it should go on; undefined if it may stop. */
+  readonly why: string | undefined;
+}
+
+export interface StopCircumstances {
+  /** Whether members or slots are on their way. */
+  readonly isMoving: boolean;
+  /** Members that were told that they may stop (stop-reservations.ts). They count as down. */
+  readonly reserved: ReadonlySet<MemberIndex>;
+}
+
+export function stopAdvice(
+  map: ClusterMap,
+  member: MemberIndex,
+  circumstances: StopCircumstances,
+): StopAdvice {
+  const why = map.isPresent(member) ? reasonToStay(map, member, circumstances) : undefined;
+  return { isSafe: why === undefined, why };
+}
+
+function reasonToStay(
+  map: ClusterMap,
+  leaver: MemberIndex,
+  { isMoving, reserved }: StopCircumstances,
+): string | undefined {
+  const { present } = map;
+  const others = present.filter((member) => member !== leaver);
+  const alive = new Set(others.filter((member) => memberHealth(map, member).state === 'alive'));
+  if (!isServedBy(map, alive)) {
+    const unable = others.filter((member) => !alive.has(member) || map.isDiskFull(member));
+    const besides = unable.length === 0 ? '' : `; down or full: ${namesOf(map, unable)}`;
+    return `without it some keys have too few replicas for reads or writes${besides}`;
+  }
+  if (isDecisive(map, leaver, alive)) {
+    return 'without it too few voters are left to let nodes join or leave';
+  }
+  const staying = new Set([...alive].filter((member) => !reserved.has(member)));
+  const mayTakeAway = staying.size < alive.size && map.isAlive(leaver);
+  if (mayTakeAway && (!isServedBy(map, staying) || !keepsMajority(map, staying))) {
+    const names = namesOf(map, [...alive.intersection(reserved)]);
+    return `${names} may stop at any moment, and then too few nodes would be left`;
+  }
+  const loadOf = (member: MemberIndex) => map.gossip.heartbeat(member).load;
+  const rebuilding = present.filter((member) => loadOf(member).isRebuilding);
+  if (rebuilding.length > 0) return `copies are being rebuilt on ${namesOf(map, rebuilding)}`;
+  // While a node is down, the others keep its writes for as long as it takes.
+  const keepers = present.filter((member) => loadOf(member).hints > 0);
+  if (alive.size === others.length && keepers.length > 0) {
+    return `a node still gets what it missed from ${namesOf(map, keepers)}`;
+  }
+  return isMoving ? 'slots are moving between nodes' : undefined;
+}
+
+/** Whether reads and writes of all keys find enough replicas, from each data center. */
+function isServedBy(map: ClusterMap, alive: ReadonlySet<MemberIndex>): boolean {
+  const view = {
+    dataCenterOf: (member: MemberIndex) => map.dataCenterOf(member),
+    isAlive: (member: MemberIndex) => alive.has(member),
+    takesWrites: (member: MemberIndex) => !map.isDiskFull(member),
+  };
+  // `local-quorum` asks for other replicas in each data center.
+  const homes = new Set(map.present.map((member) => map.dataCenterOf(member)));
+  return [...homes].every((home) => {
+    const { reads, writes } = servedRequests(map.topology, { ...view, home });
+    return reads === 'all' && writes === 'all';
+  });
+}
+
+function keepsMajority({ topology: { voters } }: ClusterMap, alive: ReadonlySet<MemberIndex>) {
+  return 2 * voters.filter(({ member }) => alive.has(member)).length > voters.length;
+}
+
+/** Whether the voters have a majority, but only with this one. */
+function isDecisive(
+  { topology: { voters } }: ClusterMap,
+  leaver: MemberIndex,
+  alive: ReadonlySet<MemberIndex>,
+): boolean {
+  if (!voters.some(({ member }) => member === leaver)) return false;
+  const left = voters.filter(({ member }) => alive.has(member)).length;
+  const majority = Math.floor(voters.length / 2) + 1;
+  return left < majority && left + 1 >= majority;
+}
+
+function namesOf({ members }: ClusterMap, indices: readonly MemberIndex[]): string {
+  return indices.map((member) => members[member]?.name).join(', ');
+}

@@ -1,0 +1,132 @@
+// Makes the answer "this node may stop" exclusive. A node that was told so still runs for a while,
+// so without a record every node of a cluster could be told the same at once.
+//
+// The node that is asked records a reservation on all live members, and each replies with the
+// reservations that it holds. Reserved members count as down. Of two concurrent requests at least
+// one sees the other, because each member handles them in some order. A request that fails because
+// of a reservation withdraws its own and tries again after a random pause, so one of them succeeds.
+//
+// Reservations are kept in memory only: the members that stay up remember them. A reservation ends
+// when its member has restarted, or after RESERVATION_MS.
+
+import type { Clock, Random } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { answerOf, type Peers } from '../../protocol/cluster-view.ts';
+import type { ReservationReply, ReservationRequest } from '../../protocol/messages.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { StopAdvice } from './stop-advice.ts';
+
+/** Long enough for a service manager to stop the node, from when on it counts as down anyway. */
+export const RESERVATION_MS = 60_000;
+const REPLY_MS = 1_000;
+const ATTEMPTS_MAX = 5;
+/** Maximum pause between two attempts: much longer than an attempt takes. */
+const PAUSE_MS_MAX = 200;
+
+export interface StopReservationsDependencies {
+  readonly map: ClusterMap;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly peers: Pick<Peers, 'ask' | 'supports'>;
+}
+
+/** Judges a stop, given the other members that may stop at any moment. */
+export type StopJudge = (reserved: ReadonlySet<MemberIndex>) => StopAdvice;
+
+interface Reservation {
+  /** The gossip generation of the process that may stop. */
+  readonly generation: number;
+  /** Monotonic time at which the reservation ends. */
+  readonly endMs: number;
+}
+
+export class StopReservations {
+  readonly #dependencies: StopReservationsDependencies;
+  /** By node number, then by the token of the request. */
+  readonly #reservations = new Map<number, Map<number, Reservation>>();
+
+  constructor(dependencies: StopReservationsDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  /** The members with a reservation, as far as this node knows. */
+  get reserved(): ReadonlySet<MemberIndex> {
+    return this.#membersNumbered(this.#listReserved());
+  }
+
+  /** Records or withdraws a reservation for the node that asks. */
+  answer({ node, generation, token, forMs }: ReservationRequest): ReservationReply {
+    const { clock, map } = this.#dependencies;
+    if (map.memberNumbered(node) !== undefined) {
+      const endMs = clock.monotonicMs() + Math.min(forMs, RESERVATION_MS);
+      const byToken = this.#reservations.get(node) ?? new Map();
+      this.#reservations.set(node, byToken.set(token, { generation, endMs }));
+    }
+    return { kind: 'reserved', nodes: this.#listReserved() };
+  }
+
+  /** If the resolved advice is that the member may stop, it holds a reservation. */
+  async reserve(member: MemberIndex, judge: StopJudge): Promise<StopAdvice> {
+    const { clock, random } = this.#dependencies;
+    for (let attempt = 1; ; attempt++) {
+      const advice = await this.#attempt(member, judge);
+      const isConflict = !advice.isSafe && advice !== NO_REPLY && judge(new Set()).isSafe;
+      if (!isConflict || attempt === ATTEMPTS_MAX) return advice;
+      const pauseMs = (PAUSE_MS_MAX * random.u32()) / 2 ** 32;
+      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+    }
+  }
+
+  async #attempt(member: MemberIndex, judge: StopJudge): Promise<StopAdvice> {
+    const { map, random } = this.#dependencies;
+    const local = judge(this.reserved);
+    // A member that is down or has left takes nothing away by stopping.
+    if (!local.isSafe || !map.isPresent(member) || !map.isAlive(member)) return local;
+    const { generation } = map.gossip.heartbeat(member);
+    const node = map.nodeNumber(member);
+    const request = { kind: 'reserve-stop', node, generation, token: random.u32() } as const;
+    const replies = await this.#broadcast({ ...request, forMs: RESERVATION_MS });
+    const reserved = this.#membersNumbered(replies.flatMap((nodes) => nodes ?? []));
+    const advice = replies.includes(undefined) ? NO_REPLY : judge(reserved);
+    if (!advice.isSafe) await this.#broadcast({ ...request, forMs: 0 });
+    return advice;
+  }
+
+  /** Resolves with the reserved nodes of each live member; undefined for a missing reply. */
+  #broadcast(request: ReservationRequest): Promise<(readonly number[] | undefined)[]> {
+    const { map, peers } = this.#dependencies;
+    const members = map.present.filter((member) => {
+      return map.isAlive(member) && peers.supports(member, 'stop-reservations') !== false;
+    });
+    const replies = members.map(async (member) => {
+      if (member === map.self) return this.answer(request).nodes;
+      if (peers.supports(member, 'stop-reservations') === undefined) return undefined;
+      const reply = await answerOf(peers, member, request, REPLY_MS);
+      return reply.kind === 'reserved' ? reply.nodes : undefined;
+    });
+    return Promise.all(replies);
+  }
+
+  /** Removes the reservations that have ended, and returns the node numbers of the others. */
+  #listReserved(): number[] {
+    const { clock, map } = this.#dependencies;
+    const nowMs = clock.monotonicMs();
+    for (const [node, byToken] of this.#reservations) {
+      const running = map.gossip.heartbeat(map.memberNumbered(node) as MemberIndex).generation;
+      for (const [token, { endMs, generation }] of byToken) {
+        if (endMs <= nowMs || running > generation) byToken.delete(token);
+      }
+      if (byToken.size === 0) this.#reservations.delete(node);
+    }
+    return [...this.#reservations.keys()];
+  }
+
+  #membersNumbered(nodes: readonly number[]): Set<MemberIndex> {
+    return new Set(nodes.flatMap((node) => this.#dependencies.map.memberNumbered(node) ?? []));
+  }
+}
+
+const NO_REPLY: StopAdvice = {
+  isSafe: false,
+  why: 'a live node has not confirmed the reservation',
+};

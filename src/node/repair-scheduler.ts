@@ -1,0 +1,104 @@
+// Everything that keeps the copies of this node in sync with those of other nodes: periodic
+// anti-entropy, repairs that an operator starts, and the record of how far copies are in sync.
+
+import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../base/ids.ts';
+import { isPlainDatabase } from '../protocol/keyspace.ts';
+import {
+  AntiEntropy,
+  type AntiEntropyPace,
+  type SyncState,
+} from '../replication/repair/anti-entropy.ts';
+import { Comparison, type ComparisonCounters } from '../replication/repair/comparison.ts';
+import { type Repair, Repairs } from '../replication/repair/repairs.ts';
+import type { SyncedSlots } from '../replication/repair/shared-slots.ts';
+import type { ReplicationContext } from '../replication/replica/context.ts';
+import type { ClusterMap } from './cluster-map.ts';
+
+export type { Repair, SyncedSlots };
+
+export interface RepairRequest {
+  /** All keyspaces, if undefined. */
+  readonly keyspace?: KeyspaceNumber | undefined;
+  /** Both ends are inclusive; all slots, if undefined. */
+  readonly fromSlot?: Slot | undefined;
+  readonly toSlot?: Slot | undefined;
+}
+
+/** A repair that refers to members by name. */
+export type NamedRepair = Omit<Repair, 'missed'> & { readonly missed: readonly string[] };
+
+export class Healing {
+  readonly comparison: Comparison;
+  readonly #context: ReplicationContext;
+  readonly #map: ClusterMap;
+  readonly #repairs: Repairs;
+  readonly #antiEntropy: AntiEntropy;
+
+  constructor(context: ReplicationContext, map: ClusterMap, pace: AntiEntropyPace) {
+    this.#context = context;
+    this.#map = map;
+    this.comparison = new Comparison(context);
+    this.#repairs = new Repairs(context, this.comparison);
+    this.#antiEntropy = new AntiEntropy(context, this.comparison, pace);
+  }
+
+  start(): void {
+    this.#antiEntropy.start();
+  }
+
+  close(): void {
+    this.#antiEntropy.close();
+  }
+
+  /** Of all that this node has compared, fetched and sent. */
+  get counters(): ComparisonCounters {
+    const { keysFetched, slotsRepaired, ...others } = this.comparison.counters;
+    const { keys, slots } = this.#antiEntropy.copier.counters;
+    return { ...others, keysFetched: keysFetched + keys, slotsRepaired: slotsRepaired + slots };
+  }
+
+  /** By the name of the other member. */
+  get states(): Map<string, SyncState> {
+    const states = [...this.#antiEntropy.states].filter(([member]) => this.#map.isPresent(member));
+    return new Map(states.map(([member, state]) => [this.#map.nameOf(member), state]));
+  }
+
+  /** Starts to compare slots with all other replicas. Throws OVERLOADED and NO_SUCH_KEYSPACE. */
+  beginRepair({ keyspace, fromSlot, toSlot }: RepairRequest): NamedRepair {
+    const numbers = keyspace === undefined ? this.#usedKeyspaces() : [keyspace];
+    const order = {
+      keyspaces: numbers.map((number) => this.#map.keyspace(number)),
+      fromSlot: fromSlot ?? ALL_SLOTS.fromSlot,
+      toSlot: toSlot ?? ALL_SLOTS.toSlot,
+    };
+    return this.#named(this.#repairs.begin(order));
+  }
+
+  /** All keyspaces, except databases without a configuration that are empty on this node. */
+  #usedKeyspaces(): KeyspaceNumber[] {
+    const { engine, keyspaces } = this.#context;
+    return keyspaces.flatMap((keyspace) => {
+      const { number } = keyspace;
+      const isUsed = !isPlainDatabase(keyspace) || engine.digests(number) !== undefined;
+      return isUsed ? [number] : [];
+    });
+  }
+
+  /** Undefined if there was no such repair since the node started, or if it has been forgotten. */
+  findRepair(id: number): NamedRepair | undefined {
+    const repair = this.#repairs.find(id);
+    return repair === undefined ? undefined : this.#named(repair);
+  }
+
+  /** When each slot of this node was last known to be in sync with all other primaries. */
+  syncedSlots(keyspace: KeyspaceNumber): SyncedSlots[] {
+    return this.comparison.syncTimes.slotsOf(this.#map.keyspace(keyspace));
+  }
+
+  #named(repair: Repair): NamedRepair {
+    return {
+      ...repair,
+      missed: repair.missed.map((member) => this.#map.nameOf(member)),
+    };
+  }
+}

@@ -1,0 +1,117 @@
+// The open questions of this node, by id. Ids are consecutive and questions last milliseconds, so
+// the id modulo the table size directly gives the slot of a question. A Map costs twice as much
+// here, because of the garbage that it leaves when entries are added and removed all the time.
+
+import { assert } from '../../base/assert.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { PassedQuestion, Question } from '../../protocol/cluster-view.ts';
+import { COPIES_MAX } from '../../protocol/keyspace.ts';
+
+const SLOTS_MIN = 64;
+
+export interface OpenQuestion {
+  readonly id: number;
+  readonly question: Question;
+  readonly members: readonly MemberIndex[];
+  /** Bit i is set while members[i] has not answered. Never 0 for a question in the table. */
+  waiting: number;
+  readonly deadlineMs: number;
+  /** When to call onSlow; Infinity if it was called or is not wanted. */
+  slowMs: number;
+  /** Set while only the delegate was asked, which relays the question to the other members. */
+  relay: Relaying | undefined;
+}
+
+export interface Relaying {
+  readonly delegate: MemberIndex;
+  readonly question: PassedQuestion;
+  /** When to ask the other members directly. */
+  readonly untilMs: number;
+}
+
+export function isWaitingFor({ members, waiting }: OpenQuestion, member: MemberIndex): boolean {
+  return (waiting & (1 << members.indexOf(member))) !== 0;
+}
+
+export class QuestionTable {
+  /** The length is a power of two, and at most half of the slots are in use. */
+  #slots = new Array<OpenQuestion | undefined>(SLOTS_MIN).fill(undefined);
+  #size = 0;
+  #lastId: number;
+
+  /** Ids have 32 bits and continue after `lastId`. */
+  constructor(lastId: number) {
+    this.#lastId = lastId;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** Opens a question to 1 to COPIES_MAX distinct members. The array must not change afterwards. */
+  open(
+    members: readonly MemberIndex[],
+    question: Question,
+    nowMs: number,
+    relay?: Relaying,
+  ): OpenQuestion {
+    const count = members.length;
+    assert(count > 0 && count <= COPIES_MAX, 'a question has one bit for each member asked');
+    if (this.#size * 2 >= this.#slots.length) this.#grow();
+    const id = this.#nextId();
+    const open: OpenQuestion = {
+      id,
+      question,
+      members,
+      waiting: 2 ** count - 1,
+      deadlineMs: nowMs + question.budgetMs,
+      slowMs: nowMs + (question.slowAfterMs ?? Number.POSITIVE_INFINITY),
+      relay,
+    };
+    this.#slots[this.#slotOf(id)] = open;
+    this.#size += 1;
+    return open;
+  }
+
+  /** Marks `member` as done, with or without an answer. Undefined if it was not waited for. */
+  settle(id: number, member: MemberIndex): Question | undefined {
+    const open = this.#slots[this.#slotOf(id)];
+    if (open === undefined || open.id !== id) return undefined;
+    if (!isWaitingFor(open, member)) return undefined;
+    open.waiting &= ~(1 << open.members.indexOf(member));
+    if (open.waiting === 0) {
+      this.#slots[this.#slotOf(id)] = undefined;
+      this.#size -= 1;
+    }
+    return open.question;
+  }
+
+  /** Whether `member` got question `id` through a delegate, and not from this node. */
+  isRelayed(id: number, member: MemberIndex): boolean {
+    const open = this.#slots[this.#slotOf(id)];
+    return open?.id === id && open.relay !== undefined && open.relay.delegate !== member;
+  }
+
+  /** A copy, so that the table may change while the list is iterated. */
+  list(): OpenQuestion[] {
+    return this.#slots.filter((open) => open !== undefined);
+  }
+
+  #nextId(): number {
+    let id = this.#lastId;
+    do id = (id + 1) >>> 0;
+    while (this.#slots[this.#slotOf(id)] !== undefined);
+    this.#lastId = id;
+    return id;
+  }
+
+  #slotOf(id: number): number {
+    return id & (this.#slots.length - 1);
+  }
+
+  #grow(): void {
+    const old = this.#slots;
+    this.#slots = new Array<OpenQuestion | undefined>(old.length * 2).fill(undefined);
+    for (const open of old) if (open !== undefined) this.#slots[this.#slotOf(open.id)] = open;
+  }
+}

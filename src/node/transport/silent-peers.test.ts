@@ -1,0 +1,87 @@
+import { deepEqual } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Address } from '../../base/ids.ts';
+import type { Endpoint, Lane } from '../../host/host.ts';
+import { SilentPeers } from './silent-peers.ts';
+
+const PEER = 'n2:9000' as Address;
+
+/**
+ * Calls member 1 every 250 ms and records when a connection is replaced. Each new one opens at
+ * once.
+ */
+class Calls {
+  readonly silent = new SilentPeers();
+  readonly givenUp: string[] = [];
+  readonly #openedMs = { data: 0, gossip: 0 };
+  #nowMs = 0;
+  readonly #endpoint: Endpoint = {
+    address: 'n1:9000' as Address,
+    send: () => undefined,
+    close: async () => undefined,
+    reconnect: (_: Address, lane: Lane, forMs: number) => {
+      if (this.#nowMs - this.#openedMs[lane] < forMs) return false;
+      this.#openedMs[lane] = this.#nowMs;
+      this.givenUp.push(`${lane} ${this.#nowMs / 1_000}`);
+      return true;
+    },
+  };
+
+  until(seconds: number, hear: (nowMs: number) => void = () => undefined): void {
+    for (; this.#nowMs <= seconds * 1_000; this.#nowMs += 250) {
+      this.silent.call(this.#endpoint, 1, PEER, this.#nowMs);
+      hear(this.#nowMs);
+    }
+  }
+
+  pause(seconds: number): void {
+    this.#nowMs += seconds * 1_000;
+  }
+}
+
+test('connections to a member that answers are kept, however rarely it does', () => {
+  const calls = new Calls();
+  calls.until(60, (nowMs) => {
+    if (nowMs % 4_000 === 0) calls.silent.answered(1, 'gossip');
+  });
+  deepEqual(calls.givenUp, []);
+});
+
+test('connections to a silent member are replaced, at growing intervals', () => {
+  const calls = new Calls();
+  calls.until(200);
+  const gossip = calls.givenUp.filter((line) => line.startsWith('gossip'));
+  deepEqual(gossip, [
+    'gossip 5',
+    'gossip 15',
+    'gossip 35',
+    'gossip 75',
+    'gossip 135',
+    'gossip 195',
+  ]);
+  deepEqual(calls.givenUp.length, 2 * gossip.length, 'those for data likewise');
+  calls.silent.answered(1, 'gossip');
+  calls.givenUp.length = 0;
+  calls.until(206);
+  deepEqual(
+    calls.givenUp,
+    ['gossip 205.25', 'data 205.25'],
+    'an answer makes patience short again',
+  );
+});
+
+test('a data connection alone is replaced if only it is silent', () => {
+  const calls = new Calls();
+  calls.until(0);
+  calls.silent.asked(1, 'data', 250);
+  calls.until(12, () => calls.silent.answered(1, 'gossip'));
+  deepEqual(calls.givenUp, ['data 5.25']);
+});
+
+test('after its own pause a node does not replace connections at once', () => {
+  const calls = new Calls();
+  calls.until(1);
+  calls.pause(30);
+  calls.until(36);
+  deepEqual(calls.givenUp, []);
+});

@@ -1,0 +1,91 @@
+// The optional parts of the protocol that a node supports. Every frame carries the capabilities of
+// its sender (protocol/wire.ts), so nodes of different releases send each other only what the
+// receiver understands, and a node that restarts with another release corrects its peers with its
+// first frame.
+//
+// Bytes: a bit set of any length. Capability n is bit n mod 8 of byte n / 8. A reader ignores bits
+// that it does not know, and takes missing bytes for zero.
+
+/**
+ * Maps each capability to its number. To add a capability, add a line with the next number here and
+ * a row in docs/wire-protocol.md. A number is never reused.
+ */
+export const CAPABILITIES = {
+  /** Frames of up to 24 MiB instead of 16 MiB. */
+  'long-frames': 0,
+  /** The requests `store-many` and `compare-many`. */
+  batches: 1,
+  /** The requests that decide topologies and move slots (consensus-messages.ts). */
+  decrees: 2,
+  /** Edits (datatypes/edit.ts) in a `coordinate-write`, values with counters, and `ask-server`. */
+  edits: 3,
+  /** The requests `store-together` and `coordinate-together`. */
+  transactions: 4,
+  /** Frames of format 14. */
+  'frame-format-14': 5,
+  /** Forwarded writes are timed by the monotonic clock of their receiver (leader-clocks.ts). */
+  'receiver-clock': 6,
+  /** Objects of formats 3 and 4, whose writes have origins (causality/origin.ts). */
+  origins: 7,
+  /** The questions 7 to 9 and 20 of `ask-server`: settings, clients and loaded scripts. */
+  'shared-server-state': 8,
+  /** The sender's frames carry its cluster UUID if it has one. */
+  'cluster-uuid': 9,
+  /** The request `reserve-stop`. */
+  'stop-reservations': 10,
+  /** Users of a topology with database rules, or with byte A0 in a pattern (access/user.ts). */
+  'user-rules': 11,
+  /** `coordinate-many`, `read-many`, `store-hints`; `store-many` relayed or of moving slots. */
+  'forwarded-batches': 12,
+  /** Purge rounds of many slots, and digest snapshots (purge-messages.ts). */
+  'group-purge': 14,
+  /** The request `exchange-usage`. */
+  'size-limits': 15,
+} as const;
+
+export type Capability = keyof typeof CAPABILITIES;
+
+/** Length of an encoded set: enough bytes for the capabilities of this release. */
+export const CAPABILITY_BYTES = (Math.max(...Object.values(CAPABILITIES)) >> 3) + 1;
+
+/** An immutable set of capabilities. */
+export class CapabilitySet {
+  /** The encoded set, CAPABILITY_BYTES long. */
+  readonly bits: Buffer;
+
+  private constructor(bits: Buffer) {
+    this.bits = bits;
+  }
+
+  static of(capabilities: Iterable<Capability>): CapabilitySet {
+    const bits = Buffer.alloc(CAPABILITY_BYTES);
+    for (const capability of capabilities) {
+      const number = CAPABILITIES[capability];
+      bits[number >> 3] = (bits[number >> 3] as number) | (1 << (number & 7));
+    }
+    return new CapabilitySet(bits);
+  }
+
+  /** Accepts any bytes, and keeps no reference to them. */
+  static decode(bytes: Buffer): CapabilitySet {
+    // This runs for every frame, and most frames come from the same release.
+    if (bytes.equals(OWN_CAPABILITIES.bits)) return OWN_CAPABILITIES;
+    const bits = Buffer.alloc(CAPABILITY_BYTES);
+    bytes.copy(bits);
+    return new CapabilitySet(bits);
+  }
+
+  has(capability: Capability): boolean {
+    const number = CAPABILITIES[capability];
+    return ((this.bits[number >> 3] as number) & (1 << (number & 7))) !== 0;
+  }
+}
+
+/** Everything that this release supports. */
+export const OWN_CAPABILITIES = CapabilitySet.of(Object.keys(CAPABILITIES) as Capability[]);
+
+/** Combines the answers for several members: false if any is false, else undefined if any is. */
+export function combineSupport(answers: readonly (boolean | undefined)[]): boolean | undefined {
+  if (answers.includes(false)) return false;
+  return answers.includes(undefined) ? undefined : true;
+}

@@ -1,0 +1,103 @@
+// The messages by which voters decide the next decree (consensus/), with the encoding of their
+// fields. message-codec.ts encodes their kinds.
+
+import type { ByteReader, ByteWriter } from '../base/bytes.ts';
+
+/** A value that the cluster has agreed on. There is one for each epoch. */
+export interface Decree {
+  readonly epoch: number;
+  readonly value: Buffer;
+}
+
+/** Names an attempt to decide an epoch. No two attempts have the same ballot. */
+export interface Ballot {
+  readonly round: number;
+  /** Number of the node that makes the attempt. */
+  readonly node: number;
+}
+
+/** The value that a voter has accepted last, and in which attempt. */
+export interface Accepted {
+  readonly ballot: Ballot;
+  readonly value: Buffer;
+}
+
+interface Attempt {
+  readonly epoch: number;
+  readonly ballot: Ballot;
+  /** The birth of the voter, as named by the decree before. */
+  readonly birth: number;
+}
+
+export type DecreeRequest =
+  /**
+   * Promise to accept nothing of earlier attempts. Reply: `promised` when that is durable,
+   * `outvoted`, `birth` or `decided`.
+   */
+  | (Attempt & { readonly kind: 'prepare' })
+  /** Accept this value. Reply: `accepted` when that is durable, or one of the others. */
+  | (Attempt & { readonly kind: 'accept'; readonly value: Buffer })
+  /** Tell the birth of your directory. Reply: `birth`, when it is durable. */
+  | { readonly kind: 'read-birth' };
+
+export type DecreeReply =
+  | { readonly kind: 'promised'; readonly accepted: Accepted | undefined }
+  | { readonly kind: 'accepted' }
+  /** The voter has promised a later attempt, or knows that the epoch is decided but not how. */
+  | { readonly kind: 'outvoted'; readonly ballot: Ballot }
+  /** The latest decree that the node has taken: that of the epoch in question, or a later one. */
+  | (Decree & { readonly kind: 'decided' })
+  /** The birth of the node's directory, which is not the one that was asked for a vote. */
+  | { readonly kind: 'birth'; readonly birth: number };
+
+export function writeDecreeRequest(w: ByteWriter, request: DecreeRequest): void {
+  if (request.kind === 'read-birth') return;
+  w.varint(request.epoch);
+  writeBallot(w, request.ballot);
+  w.varint(request.birth);
+  if (request.kind === 'accept') w.bytes(request.value);
+}
+
+export function readDecreeRequest(r: ByteReader, kind: DecreeRequest['kind']): DecreeRequest {
+  if (kind === 'read-birth') return { kind };
+  const attempt = { epoch: r.varint(), ballot: readBallot(r), birth: r.varint() };
+  return kind === 'prepare' ? { kind, ...attempt } : { kind, ...attempt, value: r.bytes() };
+}
+
+export function writeDecreeReply(w: ByteWriter, reply: DecreeReply): void {
+  if (reply.kind === 'promised') writeAccepted(w, reply.accepted);
+  else if (reply.kind === 'outvoted') writeBallot(w, reply.ballot);
+  else if (reply.kind === 'birth') w.varint(reply.birth);
+  else if (reply.kind === 'decided') {
+    w.varint(reply.epoch);
+    w.bytes(reply.value);
+  }
+}
+
+export function readDecreeReply(r: ByteReader, kind: DecreeReply['kind']): DecreeReply {
+  if (kind === 'accepted') return { kind };
+  if (kind === 'promised') return { kind, accepted: readAccepted(r) };
+  if (kind === 'outvoted') return { kind, ballot: readBallot(r) };
+  if (kind === 'birth') return { kind, birth: r.varint() };
+  return { kind, epoch: r.varint(), value: r.bytes() };
+}
+
+export function writeBallot(w: ByteWriter, { round, node }: Ballot): void {
+  w.varint(round);
+  w.varint(node);
+}
+
+export function readBallot(r: ByteReader): Ballot {
+  return { round: r.varint(), node: r.varint() };
+}
+
+export function writeAccepted(w: ByteWriter, accepted: Accepted | undefined): void {
+  w.u8(accepted === undefined ? 0 : 1);
+  if (accepted === undefined) return;
+  writeBallot(w, accepted.ballot);
+  w.bytes(accepted.value);
+}
+
+export function readAccepted(r: ByteReader): Accepted | undefined {
+  return r.u8() === 0 ? undefined : { ballot: readBallot(r), value: r.bytes() };
+}

@@ -1,0 +1,93 @@
+// Encodes and decodes the fields that several messages have in common.
+
+import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import type { Actor, Dot } from '../causality/dot.ts';
+import { readVector, writeVector } from '../causality/version-vector.ts';
+import type { SlotAt } from './addressing.ts';
+import type { OtherCopy } from './copies.ts';
+import type { TransactionItem } from './request.ts';
+
+export function writeOthers(w: ByteWriter, others: readonly OtherCopy[]): void {
+  w.varint(others.length);
+  for (const { index, context } of others) {
+    w.varint(index);
+    writeVector(w, context);
+  }
+}
+
+export function readOthers(r: ByteReader): OtherCopy[] {
+  return readMany(r, (each) => ({ index: each.varint(), context: readVector(each) }));
+}
+
+export function writeDot(w: ByteWriter, dot: Dot): void {
+  w.varint(dot.actor);
+  w.varint(dot.counter);
+}
+
+export function readDot(r: ByteReader): Dot {
+  return { actor: r.varint() as Actor, counter: r.varint() };
+}
+
+/** Reads a count and that many elements. Throws BAD_BYTES if the count exceeds the bytes left. */
+export function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
+  const count = r.varint();
+  if (count > r.left) throw badBytes(`a list of ${count} cannot stand in ${r.left} bytes`);
+  const list: T[] = [];
+  for (let index = 0; index < count; index++) list.push(readOne(r));
+  return list;
+}
+
+/** The element at `index`. Throws BAD_BYTES if there is none. */
+export function oneOf<const T>(list: readonly T[], index: number, what: string): T {
+  if (index >= list.length) throw badBytes(`there is no ${what} kind ${index}`);
+  return list[index] as T;
+}
+
+// Fields of many messages.
+
+export function writeSlotAt(w: ByteWriter, at: SlotAt): void {
+  w.u8(at.keyspace);
+  w.u16(at.slot);
+}
+
+export function readKeyspace(r: ByteReader): KeyspaceNumber {
+  return r.u8() as KeyspaceNumber;
+}
+
+/** Throws BAD_BYTES. */
+export function readSlot(r: ByteReader): Slot {
+  const slot = r.u16();
+  if (slot >= SLOT_COUNT) throw badBytes(`there is no slot ${slot}`);
+  return slot as Slot;
+}
+
+const CHANGES = ['none', 'put', 'delete'] as const;
+
+export function writeItems(w: ByteWriter, items: readonly TransactionItem[]): void {
+  w.varint(items.length);
+  for (const { key, context, change } of items) {
+    w.bytes(key);
+    writeVector(w, context);
+    w.u8(CHANGES.indexOf(change?.kind ?? 'none'));
+    if (change?.kind !== 'put') continue;
+    w.varint(change.expiresAt);
+    w.bytes(change.value);
+  }
+}
+
+/** Throws BAD_BYTES. */
+export function readItems(r: ByteReader): TransactionItem[] {
+  const count = r.varint();
+  if (count > r.left) throw badBytes(`${count} items cannot stand in ${r.left} bytes`);
+  return Array.from({ length: count }, () => {
+    return { key: r.bytes(), context: readVector(r), change: readChange(r) };
+  });
+}
+
+function readChange(r: ByteReader): TransactionItem['change'] {
+  const kind = CHANGES[r.u8()];
+  if (kind === undefined) throw badBytes('there is no such change of a transaction');
+  if (kind === 'put') return { kind, expiresAt: r.varint(), value: r.bytes() };
+  return kind === 'none' ? undefined : { kind };
+}

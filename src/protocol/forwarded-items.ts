@@ -1,0 +1,164 @@
+// The encoding of plain requests that a node forwards in a batch (`coordinate-many`), and of their
+// results (`coordinated-many`).
+//
+//   item     as in batch-items.ts; its bytes are   u8 0                            a get
+//                                                  u8 1 | f64 expiry | value       a put
+//                                                  u8 2                            a delete
+//   result   u8 0                                                      the request was not executed
+//            u8 1 | varint receipt | context                           the key is missing
+//            u8 2 | varint receipt | context | live value              the key was found
+//            u8 3 | varint receipt | context | dot                     the put was written
+//
+// The coordinator encodes each result as soon as it expects it, in the order of the items. The few
+// results that turn out differently are listed as corrections. Results refer to receipts by index,
+// and receipts to node ids by index, because the requests of one batch share a few of each.
+
+import { ByteReader, type ByteSpan, type ByteWriter, badBytes } from '../base/bytes.ts';
+import type { NodeId } from '../base/ids.ts';
+import { readVector, type VersionVector } from '../causality/version-vector.ts';
+import type { KeySpan } from '../storage/engine.ts';
+import type { BatchItems } from './batch-items.ts';
+import { oneOf, readDot, readMany } from './field-codec.ts';
+import type { CoordinatedMany } from './messages.ts';
+import {
+  DURABILITIES,
+  NODE_ID_BYTES,
+  readOutcomes,
+  readValue,
+  writeOutcomes,
+} from './outcome-codec.ts';
+import type { GetOutcome, PlainValue, Receipt, WriteOutcome, WriteReceipt } from './request.ts';
+
+export const OPERATIONS = { get: 0, put: 1, delete: 2 } as const;
+export type Operation = keyof typeof OPERATIONS;
+export const RESULTS = { notExecuted: 0, missing: 1, found: 2, written: 3 } as const;
+
+/** The operation and the expiry. */
+const PUT_HEAD_BYTES = 9;
+const SETTLED = Promise.resolve();
+
+export function addGetItem(items: BatchItems, key: KeySpan): void {
+  const at = items.begin(key, 1);
+  items.buffer[at] = OPERATIONS.get;
+  items.end(at, at + 1);
+}
+
+export function addDeleteItem(items: BatchItems, key: KeySpan): void {
+  const at = items.begin(key, 1);
+  items.buffer[at] = OPERATIONS.delete;
+  items.end(at, at + 1);
+}
+
+export function addPutItem(items: BatchItems, key: KeySpan, value: PlainValue): void {
+  const at = items.begin(key, PUT_HEAD_BYTES + value.length);
+  const { buffer } = items;
+  buffer[at] = OPERATIONS.put;
+  items.end(at, value.copyTo(buffer, buffer.writeDoubleBE(value.expiresAt, at + 1)));
+}
+
+/** The operation of an item with these bytes; undefined if they are malformed. */
+export function readOperation({ bytes, from, length }: ByteSpan): Operation | undefined {
+  if (length === 1 && bytes[from] === OPERATIONS.get) return 'get';
+  if (length === 1 && bytes[from] === OPERATIONS.delete) return 'delete';
+  if (length < PUT_HEAD_BYTES || bytes[from] !== OPERATIONS.put) return undefined;
+  const expiresAt = bytes.readDoubleBE(from + 1);
+  return Number.isSafeInteger(expiresAt) && expiresAt >= 0 ? 'put' : undefined;
+}
+
+/** Points `value` at the value of a put with these bytes. */
+export function readPutItem({ bytes, from, length }: ByteSpan, value: PlainValue): PlainValue {
+  value.expiresAt = bytes.readDoubleBE(from + 1);
+  value.pointAt(bytes, from + PUT_HEAD_BYTES, length - PUT_HEAD_BYTES);
+  return value;
+}
+
+/**
+ * The outcomes in the order of the items; undefined for a request that was not executed. Values are
+ * views of the reply. Throws BAD_BYTES.
+ */
+export function decodeOutcomes(reply: CoordinatedMany): (GetOutcome | WriteOutcome | undefined)[] {
+  const receipts = reply.receipts.map(toSettledReceipt);
+  const r = new ByteReader(reply.results);
+  const outcomes: (GetOutcome | WriteOutcome | undefined)[] = [];
+  while (r.left > 0) {
+    const result = r.u8();
+    if (result === RESULTS.notExecuted) outcomes.push(undefined);
+    else
+      outcomes.push(readResult(r, result, oneOf(receipts, r.varint(), 'receipt'), readVector(r)));
+  }
+  for (const [at, index] of reply.corrected.entries()) {
+    if (index >= outcomes.length) throw badBytes(`there is no result ${index} to correct`);
+    const outcome = reply.corrections[at];
+    const isWritten = outcome?.kind === 'ok';
+    outcomes[index] = isWritten
+      ? { ...outcome, receipt: toSettledReceipt(outcome.receipt) }
+      : outcome;
+  }
+  return outcomes;
+}
+
+function readResult(
+  r: ByteReader,
+  result: number,
+  receipt: WriteReceipt,
+  context: VersionVector,
+): GetOutcome | WriteOutcome {
+  switch (result) {
+    case RESULTS.missing:
+      return { kind: 'missing', context, receipt };
+    case RESULTS.found:
+      return { kind: 'found', values: [readValue(r)], context, receipt };
+    case RESULTS.written:
+      return { kind: 'ok', dot: readDot(r), context, previous: undefined, receipt };
+    default:
+      throw badBytes(`there is no result kind ${result}`);
+  }
+}
+
+/** The forwarding node learns nothing about replicas that answer after the reply has left. */
+function toSettledReceipt({ nodes, fallbacks, durability, epoch }: Receipt): WriteReceipt {
+  return { nodes, fallbacks, durability, epoch, settled: SETTLED };
+}
+
+export function writeCoordinatedMany(w: ByteWriter, reply: CoordinatedMany): void {
+  const ids: NodeId[] = [];
+  const writeNodes = (nodes: readonly NodeId[]) => {
+    w.varint(nodes.length);
+    for (const id of nodes) {
+      const index = ids.indexOf(id);
+      w.varint(index < 0 ? ids.length : index);
+      if (index >= 0) continue;
+      ids.push(id);
+      w.advanceTo(w.length + w.reserve(NODE_ID_BYTES).write(id, w.length, NODE_ID_BYTES, 'hex'));
+    }
+  };
+  w.varint(reply.receipts.length);
+  for (const { nodes, fallbacks, durability, epoch } of reply.receipts) {
+    writeNodes(nodes);
+    writeNodes(fallbacks);
+    w.u8(DURABILITIES.indexOf(durability));
+    w.varint(epoch);
+  }
+  w.bytes(reply.results);
+  writeOutcomes(w, reply.corrections);
+  for (const index of reply.corrected) w.varint(index);
+}
+
+export function readCoordinatedMany(r: ByteReader): CoordinatedMany {
+  const ids: NodeId[] = [];
+  const readNode = () => {
+    const index = r.varint();
+    if (index === ids.length) ids.push(r.raw(NODE_ID_BYTES).toString('hex') as NodeId);
+    return oneOf(ids, index, 'node');
+  };
+  const receipts = readMany(r, () => ({
+    nodes: readMany(r, readNode),
+    fallbacks: readMany(r, readNode),
+    durability: oneOf(DURABILITIES, r.u8(), 'durability'),
+    epoch: r.varint(),
+  }));
+  const results = r.bytes();
+  const corrections = readOutcomes(r);
+  const corrected = corrections.map(() => r.varint());
+  return { kind: 'coordinated-many', receipts, results, corrected, corrections };
+}

@@ -1,0 +1,381 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { ERROR_CODES, hasCode } from '../base/errors.ts';
+import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
+import { answerOf, mutants, refuseLargeAllocations } from '../base/test-fuzz.ts';
+import { casesOf } from '../base/test-repeats.ts';
+import { actorOf } from '../causality/dot.ts';
+import { readReply, readRequest, writeReply, writeRequest } from './message-codec.ts';
+import type { Reply, Request } from './messages.ts';
+
+refuseLargeAllocations(1024 * 1024);
+
+const keyspace = 1 as KeyspaceNumber;
+const slot = 12_182 as Slot;
+const key = Buffer.from('foo');
+const at = { keyspace, slot, key };
+const dot = { actor: actorOf(3, 9), counter: 4 };
+const context = [dot];
+const ballot = { round: 300, node: 2 ** 21 - 1 };
+const version = { context, siblings: [{ dot, time: 5, expiresAt: 6, isTombstone: false }] };
+const value = { value: Buffer.from('bar'), expiresAt: 7, dot, time: 5 };
+const nodes = ['a'.repeat(40), 'b'.repeat(40)] as NodeId[];
+const receipt = { nodes, fallbacks: nodes.slice(1), durability: 'interval', epoch: 3 } as const;
+
+const REQUESTS: Request[] = [
+  { kind: 'store-copy', ...at, object: Buffer.from('any bytes') },
+  { kind: 'read-version', ...at },
+  { kind: 'read-object', ...at },
+  ...([undefined, 200, 'one', 'quorum', 'local-quorum', 'each-quorum', 'all'] as const).map(
+    (r): Request => ({ kind: 'coordinate-get', keyspace, key, r, home: undefined, after: context }),
+  ),
+  { kind: 'coordinate-get', keyspace, key, r: 2, home: 'east', after: undefined },
+  {
+    kind: 'coordinate-write',
+    sentMs: 1_800_000_000_000,
+    keyspace,
+    key,
+    condition: 'absent',
+    returnPrevious: true,
+    w: 3,
+    home: 'east',
+    before: 2 ** 52,
+    context,
+    change: { kind: 'put', expiresAt: 'keep', value: Buffer.from('v') },
+  },
+  {
+    kind: 'coordinate-write',
+    sentMs: 1_800_000_000_000,
+    keyspace,
+    key,
+    condition: undefined,
+    returnPrevious: false,
+    w: undefined,
+    home: undefined,
+    before: undefined,
+    context: undefined,
+    change: { kind: 'expire', expiresAt: 2 ** 45 },
+  },
+  ...(['default', 0, 2 ** 45] as const).map(
+    (expiresAt): Request => ({
+      kind: 'coordinate-write',
+      sentMs: 1,
+      keyspace,
+      key,
+      condition: 'present',
+      returnPrevious: false,
+      w: undefined,
+      home: undefined,
+      before: undefined,
+      context: undefined,
+      change: { kind: 'put', expiresAt, value: Buffer.from('v') },
+    }),
+  ),
+  {
+    kind: 'coordinate-write',
+    sentMs: 1,
+    keyspace,
+    key,
+    condition: undefined,
+    returnPrevious: false,
+    w: undefined,
+    home: undefined,
+    before: undefined,
+    context: undefined,
+    change: { kind: 'edit', name: 'set-bit', words: [Buffer.from('7'), Buffer.from('1')] },
+  },
+  {
+    kind: 'coordinate-write',
+    sentMs: 1,
+    keyspace,
+    key,
+    condition: undefined,
+    returnPrevious: false,
+    w: undefined,
+    home: undefined,
+    before: undefined,
+    context: undefined,
+    change: { kind: 'put-all', value: key, others: [{ key, value: Buffer.from('v') }] },
+  },
+  {
+    kind: 'store-together',
+    keyspace,
+    slot,
+    leader: 7,
+    copies: [
+      { key, object: Buffer.from('any') },
+      { key: Buffer.from('bar'), object: Buffer.alloc(0) },
+    ],
+  },
+  {
+    kind: 'coordinate-together',
+    sentMs: 1,
+    retrier: 7,
+    keyspace,
+    home: 'east',
+    items: [
+      { key, context: [], change: { kind: 'put', value: Buffer.from('v'), expiresAt: 5 } },
+      { key: Buffer.from('bar'), context: [], change: { kind: 'delete' } },
+      { key: Buffer.from('baz'), context: [], change: undefined },
+    ],
+  },
+  { kind: 'ask-terms', keyspace, isNew: true, terms: [{ slot, term: 2 ** 28 }] },
+  { kind: 'ask-terms', keyspace, isNew: false, terms: [] },
+  { kind: 'learn-key', keyspace, slot, key, term: 300 },
+  { kind: 'keep-together', keyspace, slot, term: 7, copies: [{ key, object: Buffer.from('o') }] },
+  { kind: 'read-terms', keyspace, slots: Buffer.alloc(2_048, 0xff) },
+  { kind: 'read-clock' },
+  {
+    kind: 'exchange-usage',
+    registers: [{ field: 'bytes', value: 2 ** 40, timeMs: 2 ** 41 }],
+    accesses: Buffer.alloc(8, 7),
+    probe: 2 ** 32 - 1,
+  },
+  { kind: 'reserve-stop', node: 7, generation: 2 ** 35, token: 2 ** 32 - 1, forMs: 60_000 },
+  { kind: 'list-slots', keyspace, from: { slot, hash: 2 ** 32 - 1 }, toSlot: slot, count: 10 },
+  { kind: 'count-keys', keyspace, slots: Buffer.alloc(2_048, 0x5a) },
+  { kind: 'begin-flush', keyspace, token: 2 ** 32 - 1 },
+  { kind: 'flush', keyspace, token: 1, watermark: context },
+  { kind: 'open-purge', keyspace, slots: [slot], leader: 7, epoch: 300, watermark: context },
+  {
+    ...{ kind: 'raise-watermarks', keyspace, token: 2 ** 32 - 1, nowMs: 2 ** 45, swept: [slot] },
+    slots: [{ slot, watermark: context }],
+  },
+  { kind: 'snapshot-digests', keyspace, token: 1, slots: [slot] },
+  { kind: 'list-changes', keyspace, token: 1, slots: [] },
+  { kind: 'digest-keys', keyspace, token: 1, keys: [{ slot, key }] },
+  { kind: 'open-round', keyspace, slot, watermark: context },
+  {
+    kind: 'raise-watermark',
+    keyspace,
+    slot,
+    token: 2 ** 32 - 1,
+    watermark: context,
+    nowMs: 2 ** 45,
+  },
+  {
+    kind: 'compare-digests',
+    keyspace,
+    from: 7,
+    nodes: [{ node: 0, digests: Buffer.alloc(256, 0x5a) }],
+  },
+  { kind: 'compare-buckets', keyspace, slot, buckets: Buffer.alloc(256, 0x5a) },
+  {
+    kind: 'compare-keys',
+    ...{ keyspace, salt: 2 ** 32 - 1 },
+    parts: [{ slot, fromHash: 0, toHash: 2 ** 32 - 1, fingerprints: Buffer.alloc(6, 0x5a) }],
+  },
+  { kind: 'store-hint', keyspace, slot, key, target: 2 ** 21 - 1, object: Buffer.from('object') },
+  { kind: 'store-many', keyspace, items: Buffer.from('any items') },
+  { kind: 'compare-many', keyspace, items: Buffer.from('any items') },
+  { kind: 'keep-many', keyspace, items: Buffer.from('any items') },
+  { kind: 'confirm-many', keyspace, items: Buffer.from('any items') },
+  { kind: 'lead-many', keyspace, sentMs: 1_700_000_000_000, items: Buffer.from('any items') },
+  { kind: 'coordinate-many', keyspace, sentMs: 2 ** 45, items: Buffer.from('any items') },
+  { kind: 'read-many', keyspace, items: Buffer.from('any items') },
+  { kind: 'store-hints', keyspace, target: 2 ** 21 - 1, items: Buffer.from('any items') },
+  { kind: 'prepare', epoch: 8, ballot, birth: 2 ** 32 - 1 },
+  { kind: 'accept', epoch: 8, ballot, birth: 0, value: Buffer.from('any topology') },
+  { kind: 'read-birth' },
+  { kind: 'ask-server', question: Buffer.from('any question') },
+  { kind: 'copy-slots', keyspace, from: { slot, after: undefined }, toSlot: slot },
+  { kind: 'copy-slots', keyspace, from: { slot, after: Buffer.alloc(0) }, toSlot: slot },
+];
+
+const REPLIES: Reply[] = [
+  { kind: 'server-says', answer: Buffer.from('any answer') },
+  { kind: 'terms', answers: [{ isPromised: true, term: 300, digest: { high: -1, low: 7 } }] },
+  { kind: 'promises', terms: [{ slot, term: 300 }] },
+  { kind: 'clock', ms: 2 ** 45 },
+  { kind: 'kept-many', refused: [], others: [] },
+  { kind: 'kept-many', refused: [3, 300], others: [{ index: 4, context }] },
+  {
+    kind: 'led-many',
+    outcomes: [
+      undefined,
+      { kind: 'missing', context, receipt: { ...receipt, durability: 'fsync', token: 9 } },
+      { kind: 'indeterminate', needed: 2, got: 1 },
+    ],
+  },
+  {
+    kind: 'got',
+    outcome: { kind: 'missing', context, receipt: { ...receipt, durability: 'fsync', token: 9 } },
+  },
+  {
+    kind: 'coordinated-many',
+    receipts: [receipt, { ...receipt, nodes: receipt.nodes.toReversed(), fallbacks: [] }],
+    results: Buffer.from('any results'),
+    corrected: [300, 2],
+    corrections: [undefined, { kind: 'indeterminate', needed: 2, got: 1 }],
+  },
+  { kind: 'read-copies', entries: Buffer.from('any entries') },
+  {
+    kind: 'usage',
+    registers: [{ field: 'policy', value: 7, timeMs: 1 }],
+    accesses: Buffer.alloc(0),
+    usages: [{ scope: 255, slots: 16_384, bytes: 2 ** 40, volatileBytes: 5 }],
+    probed: { idleMs: 70_000, frequency: 255 },
+  },
+  { kind: 'reserved', nodes: [1, 2 ** 21 - 1] },
+  { kind: 'copies', items: Buffer.from('any items'), next: undefined },
+  { kind: 'copies', items: Buffer.from('any items'), next: { slot, after: key } },
+  { kind: 'stored', context },
+  { kind: 'version', version },
+  { kind: 'version', version: undefined },
+  { kind: 'version', version, isRebuilding: true },
+  { kind: 'object', object: Buffer.from('o') },
+  { kind: 'object', object: undefined },
+  { kind: 'got', outcome: { kind: 'found', context, receipt, values: [value, value] } },
+  {
+    kind: 'got',
+    outcome: {
+      kind: 'found',
+      context,
+      receipt,
+      values: [value],
+      merge: { kind: 'merged', siblingsCount: 300 },
+    },
+  },
+  {
+    kind: 'got',
+    outcome: {
+      kind: 'found',
+      context,
+      receipt,
+      values: [value, value],
+      merge: { kind: 'unmerged', why: 'no milk' },
+    },
+  },
+  { kind: 'got', outcome: { kind: 'missing', context, receipt } },
+  { kind: 'got', outcome: { kind: 'no-answer', needed: 2, got: 1 } },
+  { kind: 'got', outcome: { kind: 'no-answer', needed: 2, got: 1, dataCenter: 'west' } },
+  { kind: 'got', outcome: { kind: 'no-answer', needed: 2, got: 2, isBehind: true } },
+  { kind: 'got', outcome: { kind: 'no-answer', needed: 2, got: 1, isRebuilding: true } },
+  { kind: 'wrote', outcome: { kind: 'ok', dot, context, previous: value, receipt } },
+  { kind: 'wrote', outcome: { kind: 'condition-failed', previous: undefined } },
+  { kind: 'wrote', outcome: { kind: 'indeterminate', needed: 2, got: 1 } },
+  { kind: 'listing', next: { slot, hash: 1 }, entries: [{ slot, hash: 2, key, version }] },
+  { kind: 'listing', next: undefined, entries: [], isRebuilding: true },
+  {
+    ...{ kind: 'purge-opened', token: 7, last: dot, erasableMs: 2 ** 45, unindexed: [slot] },
+    slots: [{ slot, watermark: [] }],
+    outsiders: [{ slot, watermark: context }],
+  },
+  { kind: 'digest-list', digests: Buffer.alloc(16, 0x5a) },
+  { kind: 'changed-keys', keys: [{ slot, key }] },
+  { kind: 'raised' },
+  { kind: 'position', token: 2 ** 32 - 1, last: dot },
+  { kind: 'flushed' },
+  { kind: 'count', count: 123_456_789_012 },
+  { kind: 'digests', nodes: [{ node: 289, digests: Buffer.alloc(64, 0x5a) }] },
+  { kind: 'buckets', differing: 0x8000_0001 },
+  {
+    kind: 'keys',
+    parts: [
+      {
+        ...{ toHash: 2 ** 32 - 1, digest: { high: -2, low: 3 }, places: [0, 1, 300] },
+        keys: [{ key, version }],
+      },
+    ],
+  },
+  { kind: 'stored-many', others: [] },
+  { kind: 'stored-many', others: [{ index: 300, context }] },
+  { kind: 'compared-many', differing: [0, 300] },
+  { kind: 'promised', accepted: undefined },
+  { kind: 'promised', accepted: { ballot, value: Buffer.from('any topology') } },
+  { kind: 'accepted' },
+  { kind: 'outvoted', ballot },
+  { kind: 'decided', epoch: 8, value: Buffer.from('any topology') },
+  { kind: 'birth', birth: 2 ** 32 - 1 },
+  { kind: 'refused', code: 'DISK_FULL', why: 'full', fix: 'Free it.' },
+];
+
+for (const request of REQUESTS) {
+  test(`a ${request.kind} request survives the wire`, () => {
+    assert.deepEqual(overTheWire(writeRequest, readRequest, request), request);
+  });
+}
+
+for (const reply of REPLIES) {
+  test(`a ${reply.kind} reply survives the wire`, () => {
+    assert.deepEqual(overTheWire(writeReply, readReply, reply), reply);
+  });
+}
+
+/** As commit 6e9e787 numbers them. */
+const FIRST_CODES =
+  'BAD_BYTES BAD_CONTEXT BAD_MERGE BAD_OPTION CLOSED CORRUPTION DIRECTORY_LOCKED DISK_FULL ' +
+  'FOREIGN_DIRECTORY HINTS_FULL INDETERMINATE IO_ERROR JOB_FAILED KEY_TOO_LONG ' +
+  'LEVEL_IMPOSSIBLE LOG_POISONED MERGE_FAILED NEWER_FORMAT NOT_ENOUGH_REPLICAS NO_ANSWER ' +
+  'NO_SUCH_KEYSPACE OLDER_FORMAT OVERLOADED PLACEMENT_IMPOSSIBLE PORT_IN_USE ' +
+  'TOO_MANY_SIBLINGS UNLAWFUL_MERGE UNREACHABLE VALUE_TOO_LARGE';
+
+test('error codes keep their numbers, by which nodes of other releases read them', () => {
+  const first = FIRST_CODES.split(' ');
+  assert.deepEqual(ERROR_CODES.slice(0, first.length), first);
+});
+
+test('any bytes are a message or BAD_BYTES, never anything else', () => {
+  const bytes = fc.uint8Array({ maxLength: 60 });
+  fc.assert(
+    fc.property(bytes, (raw) => {
+      for (const read of [readRequest, readReply]) {
+        try {
+          read(new ByteReader(Buffer.from(raw)));
+        } catch (error) {
+          assert.ok(hasCode(error, 'BAD_BYTES'), String(error));
+        }
+      }
+    }),
+    { numRuns: 5_000 },
+  );
+});
+
+test('a mutated message is one, or BAD_BYTES', () => {
+  const requests = REQUESTS.map((request) => encoded(writeRequest, request));
+  const replies = REPLIES.map((reply) => encoded(writeReply, reply));
+  const readers = [
+    ['request', requests, readRequest],
+    ['reply', replies, readReply],
+  ] as const;
+  for (const [what, samples, read] of readers) {
+    fc.assert(
+      fc.property(mutants(samples), (bytes) => {
+        const message = answerOf(() => read(new ByteReader(bytes)), ['BAD_BYTES']);
+        assert.ok(message === undefined || typeof message.kind === 'string', what);
+      }),
+      casesOf(5_000),
+    );
+  }
+});
+
+test('a message cut short is BAD_BYTES at every length', () => {
+  for (const request of REQUESTS) {
+    const bytes = encoded(writeRequest, request);
+    for (let length = 0; length < bytes.length; length++) {
+      assert.throws(
+        () => readRequest(new ByteReader(bytes.subarray(0, length))),
+        (error) => hasCode(error, 'BAD_BYTES'),
+      );
+    }
+  }
+});
+
+function overTheWire<T>(
+  write: (w: ByteWriter, message: T) => void,
+  read: (r: ByteReader) => T,
+  message: T,
+): T {
+  const r = new ByteReader(encoded(write, message));
+  const arrived = read(r);
+  r.end();
+  return arrived;
+}
+
+function encoded<T>(write: (w: ByteWriter, message: T) => void, message: T): Buffer {
+  const w = new ByteWriter();
+  write(w, message);
+  return w.copy();
+}

@@ -1,0 +1,724 @@
+// The encoding of requests and replies, drawn in docs/wire-protocol.md: a byte for the kind, then
+// the fields in the order in which they are written here. Decoded buffers are views of the input.
+
+import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import { ERROR_CODES } from '../base/errors.ts';
+import { SLOT_COUNT } from '../base/ids.ts';
+import { readVersion, writeVersion } from '../causality/object-format.ts';
+import { readVector, type VersionVector, writeVector } from '../causality/version-vector.ts';
+import { EDIT_NAMES } from '../datatypes/edit.ts';
+import type { KeyAt } from './addressing.ts';
+import {
+  readCompared,
+  readComparison,
+  readFlushPosition,
+  readMoveReply,
+  readMoveRequest,
+  readPurgeReply,
+  readPurgeRequest,
+  readRoundRequest,
+  writeCompared,
+  writeComparison,
+  writeFlushPosition,
+  writeMoveReply,
+  writeMoveRequest,
+  writePurgeReply,
+  writePurgeRequest,
+  writeRoundRequest,
+} from './comparison-codec.ts';
+import {
+  readDecreeReply,
+  readDecreeRequest,
+  writeDecreeReply,
+  writeDecreeRequest,
+} from './consensus-messages.ts';
+import {
+  oneOf,
+  readItems,
+  readKeyspace,
+  readMany,
+  readOthers,
+  readSlot,
+  writeItems,
+  writeOthers,
+  writeSlotAt,
+} from './field-codec.ts';
+import { readCoordinatedMany, writeCoordinatedMany } from './forwarded-items.ts';
+import type { ItemsRequest, Listing, Reply, Request, Sent } from './messages.ts';
+import {
+  readGetOutcome,
+  readLevel,
+  readOutcomes,
+  readWriteOutcome,
+  writeGetOutcome,
+  writeLevel,
+  writeOutcomes,
+  writeWriteOutcome,
+} from './outcome-codec.ts';
+import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from './request.ts';
+import {
+  readTermReply,
+  readTermRequest,
+  writeTermReply,
+  writeTermRequest,
+} from './term-messages.ts';
+import {
+  readUsageReply,
+  readUsageRequest,
+  writeUsageReply,
+  writeUsageRequest,
+} from './usage-messages.ts';
+
+const REQUEST_KINDS = [
+  'store-copy',
+  'read-version',
+  'read-object',
+  'coordinate-get',
+  'coordinate-write',
+  'list-slots',
+  'count-keys',
+  'store-hint',
+  'compare-digests',
+  'compare-buckets',
+  'open-round',
+  'raise-watermark',
+  'begin-flush',
+  'flush',
+  'compare-keys',
+  'store-many',
+  'compare-many',
+  'prepare',
+  'accept',
+  undefined, // nobody sends 19
+  'read-birth',
+  'read-watermarks',
+  'exchange-topology',
+  'copy-slots',
+  'ask-server',
+  'store-together',
+  'coordinate-together',
+  'ask-terms',
+  'learn-key',
+  'keep-together',
+  'read-terms',
+  'keep-many',
+  'confirm-many',
+  'lead-many',
+  'read-clock',
+  'reserve-stop',
+  'exchange-usage',
+  'open-purge',
+  'raise-watermarks',
+  'snapshot-digests',
+  'list-changes',
+  'digest-keys',
+  'coordinate-many',
+  'store-hints',
+  'read-many',
+] as const satisfies readonly (Request['kind'] | undefined)[];
+
+const REPLY_KINDS = [
+  'stored',
+  'version',
+  'object',
+  'got',
+  'wrote',
+  'listing',
+  'count',
+  'refused',
+  'digests',
+  'buckets',
+  undefined, // nobody asks for 10
+  'raised',
+  'position',
+  'flushed',
+  'keys',
+  'stored-many',
+  'compared-many',
+  'promised',
+  'accepted',
+  'outvoted',
+  'decided',
+  'birth',
+  'watermarks',
+  'topology',
+  'copies',
+  'server-says',
+  'terms',
+  'promises',
+  'kept-many',
+  'led-many',
+  'clock',
+  'reserved',
+  'usage',
+  'purge-opened',
+  'digest-list',
+  'changed-keys',
+  'coordinated-many',
+  'read-copies',
+] as const satisfies readonly (Reply['kind'] | undefined)[];
+
+/** The numbers of the kinds that carry batches. */
+export const BATCH_REQUESTS = (
+  [
+    'store-many',
+    'compare-many',
+    'keep-many',
+    'confirm-many',
+    'lead-many',
+    'coordinate-many',
+    'read-many',
+  ] as const
+).map((kind) => REQUEST_KINDS.indexOf(kind));
+export const BATCH_REPLIES = (['stored-many', 'compared-many', 'kept-many'] as const).map((kind) =>
+  REPLY_KINDS.indexOf(kind),
+);
+
+const CHANGES = ['put', 'delete', 'expire', 'edit', 'put-all'] as const;
+const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
+/**
+ * Flag of a reply from a slot that is being rebuilt; bit 0 tells whether an optional field follows.
+ */
+const REBUILDING = 2;
+const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
+
+export function writeRequest(w: ByteWriter, request: Request): void {
+  w.u8(REQUEST_KINDS.indexOf(request.kind));
+  switch (request.kind) {
+    case 'store-copy':
+      writeKeyAt(w, request);
+      w.bytes(request.object);
+      return;
+    case 'compare-digests':
+    case 'compare-buckets':
+    case 'compare-keys':
+      writeComparison(w, request);
+      return;
+    case 'store-hint':
+      writeKeyAt(w, request);
+      w.u32(request.target);
+      w.bytes(request.object);
+      return;
+    case 'open-round':
+    case 'raise-watermark':
+    case 'begin-flush':
+    case 'flush':
+      writeRoundRequest(w, request);
+      return;
+    case 'open-purge':
+    case 'raise-watermarks':
+    case 'snapshot-digests':
+    case 'list-changes':
+    case 'digest-keys':
+      writePurgeRequest(w, request);
+      return;
+    case 'read-version':
+    case 'read-object':
+      writeKeyAt(w, request);
+      return;
+    case 'coordinate-get':
+      w.u8(request.keyspace);
+      w.bytes(request.key);
+      writeLevel(w, request.r);
+      w.text(request.home ?? '');
+      writeOptionalVector(w, request.after);
+      return;
+    case 'coordinate-write':
+      w.varint(request.sentMs);
+      writeWriteRequest(w, request);
+      return;
+    case 'list-slots':
+      w.u8(request.keyspace);
+      writePosition(w, request.from);
+      w.u16(request.toSlot);
+      w.varint(request.count);
+      return;
+    case 'count-keys':
+    case 'read-watermarks':
+      w.u8(request.keyspace);
+      w.raw(request.slots);
+      return;
+    case 'copy-slots':
+    case 'exchange-topology':
+      writeMoveRequest(w, request);
+      return;
+    case 'store-many':
+    case 'compare-many':
+    case 'keep-many':
+    case 'confirm-many':
+    case 'lead-many':
+    case 'coordinate-many':
+    case 'store-hints':
+    case 'read-many':
+      writeItemsRequest(w, request);
+      return;
+    case 'prepare':
+    case 'accept':
+    case 'read-birth':
+      writeDecreeRequest(w, request);
+      return;
+    case 'ask-server':
+      w.bytes(request.question);
+      return;
+    case 'store-together':
+      writeJointCopies(w, request);
+      return;
+    case 'coordinate-together':
+      writeTransaction(w, request);
+      return;
+    case 'ask-terms':
+    case 'learn-key':
+    case 'keep-together':
+    case 'read-terms':
+    case 'read-clock':
+      writeTermRequest(w, request);
+      return;
+    case 'exchange-usage':
+      writeUsageRequest(w, request);
+      return;
+    case 'reserve-stop':
+      writeReservation(w, request);
+      return;
+  }
+}
+
+function writeItemsRequest(
+  w: ByteWriter,
+  request: ItemsRequest & Partial<Sent> & { readonly target?: number },
+): void {
+  w.u8(request.keyspace);
+  if (request.sentMs !== undefined) w.varint(request.sentMs);
+  if (request.target !== undefined) w.u32(request.target);
+  w.bytes(request.items);
+}
+
+function writeTransaction(
+  w: ByteWriter,
+  request: Extract<Request, { kind: 'coordinate-together' }>,
+): void {
+  w.varint(request.sentMs);
+  w.u32(request.retrier ?? 0);
+  w.u8(request.keyspace);
+  w.text(request.home ?? '');
+  writeItems(w, request.items);
+}
+
+function writeJointCopies(
+  w: ByteWriter,
+  request: Extract<Request, { kind: 'store-together' }>,
+): void {
+  writeSlotAt(w, request);
+  w.u32(request.leader);
+  w.varint(request.copies.length);
+  for (const { key, object } of request.copies) {
+    w.bytes(key);
+    w.bytes(object);
+  }
+}
+
+function writeReservation(
+  w: ByteWriter,
+  request: Extract<Request, { kind: 'reserve-stop' }>,
+): void {
+  w.u32(request.node);
+  w.varint(request.generation);
+  w.u32(request.token);
+  w.varint(request.forMs);
+}
+
+export function readRequest(r: ByteReader): Request {
+  const kind = oneOf(REQUEST_KINDS, r.u8(), 'request');
+  switch (kind) {
+    case undefined:
+      throw badBytes('there is no request of that kind');
+    case 'store-copy':
+      return { kind, ...readKeyAt(r), object: r.bytes() };
+    case 'compare-digests':
+    case 'compare-buckets':
+    case 'compare-keys':
+      return readComparison(r, kind);
+    case 'store-hint':
+      return { kind, ...readKeyAt(r), target: r.u32(), object: r.bytes() };
+    case 'open-round':
+    case 'raise-watermark':
+    case 'begin-flush':
+    case 'flush':
+      return readRoundRequest(r, kind);
+    case 'open-purge':
+    case 'raise-watermarks':
+    case 'snapshot-digests':
+    case 'list-changes':
+    case 'digest-keys':
+      return readPurgeRequest(r, kind);
+    case 'read-version':
+    case 'read-object':
+      return { kind, ...readKeyAt(r) };
+    case 'coordinate-get':
+      return { kind, ...readGetRequest(r) };
+    case 'coordinate-write':
+      return { kind, sentMs: r.varint(), ...readWriteRequest(r) };
+    case 'list-slots':
+      return {
+        kind,
+        keyspace: readKeyspace(r),
+        from: readPosition(r),
+        toSlot: readSlot(r),
+        count: r.varint(),
+      };
+    case 'count-keys':
+    case 'read-watermarks':
+      return { kind, keyspace: readKeyspace(r), slots: r.raw(SLOT_COUNT / 8) };
+    case 'copy-slots':
+    case 'exchange-topology':
+      return readMoveRequest(r, kind);
+    case 'store-many':
+    case 'compare-many':
+    case 'keep-many':
+    case 'confirm-many':
+    case 'read-many':
+      return { kind, keyspace: readKeyspace(r), items: r.bytes() };
+    case 'lead-many':
+    case 'coordinate-many':
+      return { kind, keyspace: readKeyspace(r), sentMs: r.varint(), items: r.bytes() };
+    case 'store-hints':
+      return { kind, keyspace: readKeyspace(r), target: r.u32(), items: r.bytes() };
+    case 'prepare':
+    case 'accept':
+    case 'read-birth':
+      return readDecreeRequest(r, kind);
+    case 'ask-server':
+      return { kind, question: r.bytes() };
+    case 'store-together':
+      return {
+        kind,
+        keyspace: readKeyspace(r),
+        slot: readSlot(r),
+        leader: r.u32(),
+        copies: readMany(r, (each) => ({ key: each.bytes(), object: each.bytes() })),
+      };
+    case 'coordinate-together':
+      return {
+        kind,
+        sentMs: r.varint(),
+        retrier: r.u32(),
+        keyspace: readKeyspace(r),
+        home: r.text() || undefined,
+        items: readItems(r),
+      };
+    case 'ask-terms':
+    case 'learn-key':
+    case 'keep-together':
+    case 'read-terms':
+    case 'read-clock':
+      return readTermRequest(r, kind);
+    case 'exchange-usage':
+      return readUsageRequest(r);
+    case 'reserve-stop':
+      return { kind, node: r.u32(), generation: r.varint(), token: r.u32(), forMs: r.varint() };
+  }
+}
+
+export function writeReply(w: ByteWriter, reply: Reply): void {
+  w.u8(REPLY_KINDS.indexOf(reply.kind));
+  switch (reply.kind) {
+    case 'raised':
+    case 'flushed':
+      return;
+    case 'position':
+      writeFlushPosition(w, reply);
+      return;
+    case 'purge-opened':
+    case 'digest-list':
+    case 'changed-keys':
+      writePurgeReply(w, reply);
+      return;
+    case 'stored':
+      writeVector(w, reply.context);
+      return;
+    case 'stored-many':
+      writeOthers(w, reply.others);
+      return;
+    case 'compared-many':
+      w.varint(reply.differing.length);
+      for (const index of reply.differing) w.varint(index);
+      return;
+    case 'version':
+      w.u8((reply.version === undefined ? 0 : 1) + (reply.isRebuilding ? REBUILDING : 0));
+      if (reply.version !== undefined) writeVersion(w, reply.version);
+      return;
+    case 'object':
+      w.u8(reply.object === undefined ? 0 : 1);
+      if (reply.object !== undefined) w.bytes(reply.object);
+      return;
+    case 'got':
+      writeGetOutcome(w, reply.outcome);
+      return;
+    case 'wrote':
+      writeWriteOutcome(w, reply.outcome);
+      return;
+    case 'led-many':
+      writeOutcomes(w, reply.outcomes);
+      return;
+    case 'read-copies':
+      w.bytes(reply.entries);
+      return;
+    case 'coordinated-many':
+      writeCoordinatedMany(w, reply);
+      return;
+    case 'listing':
+      writeListing(w, reply);
+      return;
+    case 'count':
+      w.varint(reply.count);
+      return;
+    case 'digests':
+    case 'buckets':
+    case 'keys':
+      writeCompared(w, reply);
+      return;
+    case 'promised':
+    case 'accepted':
+    case 'outvoted':
+    case 'decided':
+    case 'birth':
+      writeDecreeReply(w, reply);
+      return;
+    case 'watermarks':
+    case 'copies':
+    case 'topology':
+      writeMoveReply(w, reply);
+      return;
+    case 'server-says':
+      w.bytes(reply.answer);
+      return;
+    case 'terms':
+    case 'promises':
+    case 'kept-many':
+    case 'clock':
+      writeTermReply(w, reply);
+      return;
+    case 'usage':
+      writeUsageReply(w, reply);
+      return;
+    case 'reserved':
+      w.varint(reply.nodes.length);
+      for (const node of reply.nodes) w.u32(node);
+      return;
+    case 'refused':
+      w.u8(ERROR_CODES.indexOf(reply.code));
+      w.text(reply.why);
+      w.text(reply.fix);
+      return;
+  }
+}
+
+export function readReply(r: ByteReader): Reply {
+  const kind = oneOf(REPLY_KINDS, r.u8(), 'reply');
+  switch (kind) {
+    case undefined:
+      throw badBytes('there is no reply of that kind');
+    case 'raised':
+    case 'flushed':
+      return { kind };
+    case 'position':
+      return readFlushPosition(r);
+    case 'purge-opened':
+    case 'digest-list':
+    case 'changed-keys':
+      return readPurgeReply(r, kind);
+    case 'stored':
+      return { kind, context: readVector(r) };
+    case 'stored-many':
+      return { kind, others: readOthers(r) };
+    case 'compared-many':
+      return { kind, differing: readMany(r, (each) => each.varint()) };
+    case 'version':
+      return readVersionReply(r);
+    case 'object':
+      return { kind, object: r.u8() === 0 ? undefined : r.bytes() };
+    case 'got':
+      return { kind, outcome: readGetOutcome(r) };
+    case 'wrote':
+      return { kind, outcome: readWriteOutcome(r) };
+    case 'led-many':
+      return { kind, outcomes: readOutcomes(r) };
+    case 'read-copies':
+      return { kind, entries: r.bytes() };
+    case 'coordinated-many':
+      return readCoordinatedMany(r);
+    case 'listing':
+      return readListing(r);
+    case 'count':
+      return { kind, count: r.varint() };
+    case 'digests':
+    case 'buckets':
+    case 'keys':
+      return readCompared(r, kind);
+    case 'promised':
+    case 'accepted':
+    case 'outvoted':
+    case 'decided':
+    case 'birth':
+      return readDecreeReply(r, kind);
+    case 'watermarks':
+    case 'copies':
+    case 'topology':
+      return readMoveReply(r, kind);
+    case 'server-says':
+      return { kind, answer: r.bytes() };
+    case 'terms':
+    case 'promises':
+    case 'kept-many':
+    case 'clock':
+      return readTermReply(r, kind);
+    case 'usage':
+      return readUsageReply(r);
+    case 'reserved':
+      return { kind, nodes: readMany(r, (each) => each.u32()) };
+    case 'refused':
+      return { kind, code: oneOf(ERROR_CODES, r.u8(), 'error'), why: r.text(), fix: r.text() };
+  }
+}
+
+function readVersionReply(r: ByteReader): Reply {
+  const flags = r.u8();
+  const version = (flags & 1) === 0 ? undefined : readVersion(r);
+  const reply = { kind: 'version', version } as const;
+  return (flags & REBUILDING) === 0 ? reply : { ...reply, isRebuilding: true };
+}
+
+function writeKeyAt(w: ByteWriter, at: KeyAt): void {
+  writeSlotAt(w, at);
+  w.bytes(at.key);
+}
+
+function readKeyAt(r: ByteReader): KeyAt {
+  return { keyspace: readKeyspace(r), slot: readSlot(r), key: r.bytes() };
+}
+
+function readGetRequest(r: ByteReader): GetRequest {
+  return {
+    keyspace: readKeyspace(r),
+    key: r.bytes(),
+    r: readLevel(r),
+    home: r.text() || undefined,
+    after: readOptionalVector(r),
+  };
+}
+
+function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
+  w.u8(request.keyspace);
+  w.bytes(request.key);
+  w.u8(CONDITIONS.indexOf(request.condition));
+  w.u8(request.returnPrevious ? 1 : 0);
+  writeLevel(w, request.w);
+  w.text(request.home ?? '');
+  w.varint(request.before ?? 0);
+  writeOptionalVector(w, request.context);
+  w.u8(CHANGES.indexOf(request.change.kind));
+  const { change } = request;
+  if (change.kind === 'put') {
+    writePutExpiry(w, change.expiresAt);
+    w.bytes(change.value);
+  } else if (change.kind === 'expire') {
+    w.varint(change.expiresAt);
+  } else if (change.kind === 'edit') {
+    w.u8(EDIT_NAMES.indexOf(change.name));
+    w.varint(change.words.length);
+    for (const word of change.words) w.bytes(word);
+  } else if (change.kind === 'put-all') {
+    w.bytes(change.value);
+    w.varint(change.others.length);
+    for (const { key, value } of change.others) {
+      w.bytes(key);
+      w.bytes(value);
+    }
+  }
+}
+
+function readWriteRequest(r: ByteReader): WriteRequest {
+  return {
+    keyspace: readKeyspace(r),
+    key: r.bytes(),
+    condition: oneOf(CONDITIONS, r.u8(), 'condition'),
+    returnPrevious: r.u8() === 1,
+    w: readLevel(r),
+    home: r.text() || undefined,
+    before: r.varint() || undefined,
+    context: readOptionalVector(r),
+    change: readChange(r),
+  };
+}
+
+function readChange(r: ByteReader): Change {
+  const kind = oneOf(CHANGES, r.u8(), 'change');
+  if (kind === 'delete') return { kind };
+  if (kind === 'expire') return { kind, expiresAt: r.varint() };
+  if (kind === 'edit') {
+    return {
+      kind,
+      name: oneOf(EDIT_NAMES, r.u8(), 'edit'),
+      words: readMany(r, (each) => each.bytes()),
+    };
+  }
+  if (kind === 'put-all') {
+    const value = r.bytes();
+    return { kind, value, others: readMany(r, (o) => ({ key: o.bytes(), value: o.bytes() })) };
+  }
+  return { kind, expiresAt: readPutExpiry(r), value: r.bytes() };
+}
+
+function writePutExpiry(w: ByteWriter, expiry: PutExpiry): void {
+  if (typeof expiry === 'number') {
+    w.u8(PUT_EXPIRIES.indexOf('given'));
+    w.varint(expiry);
+  } else w.u8(PUT_EXPIRIES.indexOf(expiry));
+}
+
+function readPutExpiry(r: ByteReader): PutExpiry {
+  const expiry = oneOf(PUT_EXPIRIES, r.u8(), 'expiry');
+  return expiry === 'given' ? r.varint() : expiry;
+}
+
+function writeListing(w: ByteWriter, listing: Listing): void {
+  w.u8((listing.next === undefined ? 0 : 1) + (listing.isRebuilding ? REBUILDING : 0));
+  if (listing.next !== undefined) writePosition(w, listing.next);
+  w.varint(listing.entries.length);
+  for (const entry of listing.entries) {
+    w.u16(entry.slot);
+    w.u32(entry.hash);
+    w.bytes(entry.key);
+    writeVersion(w, entry.version);
+  }
+}
+
+function readListing(r: ByteReader): Listing {
+  const flags = r.u8();
+  const next = (flags & 1) === 0 ? undefined : readPosition(r);
+  const entries = readMany(r, (each) => ({
+    slot: readSlot(each),
+    hash: each.u32(),
+    key: each.bytes(),
+    version: readVersion(each),
+  }));
+  const listing = { kind: 'listing', next, entries } as const;
+  return (flags & REBUILDING) === 0 ? listing : { ...listing, isRebuilding: true };
+}
+
+function writePosition(w: ByteWriter, position: KeyPosition): void {
+  w.u16(position.slot);
+  w.u32(position.hash);
+}
+
+function readPosition(r: ByteReader): KeyPosition {
+  return { slot: readSlot(r), hash: r.u32() };
+}
+
+function writeOptionalVector(w: ByteWriter, vector: VersionVector | undefined): void {
+  w.u8(vector === undefined ? 0 : 1);
+  if (vector !== undefined) writeVector(w, vector);
+}
+
+function readOptionalVector(r: ByteReader): VersionVector | undefined {
+  return r.u8() === 0 ? undefined : readVector(r);
+}

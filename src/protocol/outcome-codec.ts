@@ -1,0 +1,198 @@
+// The encoding of what one node coordinated for another: the outcomes of reads and writes. Also of
+// consistency levels, and of the progress of requests. message-codec.ts has the rest.
+
+import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import type { NodeId } from '../base/ids.ts';
+import { readVector, writeVector } from '../causality/version-vector.ts';
+import { type ConsistencyLevel, LEVEL_NAMES } from './consistency-level.ts';
+import { oneOf, readDot, readMany, writeDot } from './field-codec.ts';
+import type { Durability } from './keyspace.ts';
+import type { RemoteWriteOutcome, Reply } from './messages.ts';
+import type { Progress } from './quorum-requirement.ts';
+import type { GetOutcome, LiveValue, MergeReport, Receipt } from './request.ts';
+
+const GET_OUTCOMES = ['found', 'missing', 'no-answer'] as const;
+const WRITE_OUTCOMES = ['ok', 'condition-failed', 'not-applied', 'indeterminate'] as const;
+const WHYS = [undefined, 'isBehind', 'isRebuilding'] as const;
+const MERGE_REPORTS = [undefined, 'merged', 'unmerged'] as const;
+export const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
+/** In the place of `fsync`: a token follows, as linearizable keyspaces have it. */
+const WITH_TOKEN = 2;
+export const NODE_ID_BYTES = 20;
+
+export function writeGetOutcome(w: ByteWriter, outcome: GetOutcome): void {
+  w.u8(GET_OUTCOMES.indexOf(outcome.kind));
+  if (outcome.kind === 'no-answer') {
+    writeProgress(w, outcome);
+    w.u8(WHYS.findLastIndex((why) => why === undefined || outcome[why] === true));
+    return;
+  }
+  writeVector(w, outcome.context);
+  writeReceipt(w, outcome.receipt);
+  if (outcome.kind === 'missing') return;
+  w.varint(outcome.values.length);
+  for (const value of outcome.values) writeValue(w, value);
+  writeMergeReport(w, outcome.merge);
+}
+
+export function readGetOutcome(r: ByteReader): GetOutcome {
+  const kind = oneOf(GET_OUTCOMES, r.u8(), 'get outcome');
+  if (kind === 'no-answer') {
+    const counts = readProgress(r);
+    const why = oneOf(WHYS, r.u8(), 'reason');
+    return why === undefined ? { kind, ...counts } : { kind, ...counts, [why]: true };
+  }
+  const context = readVector(r);
+  const receipt = readReceipt(r);
+  if (kind === 'missing') return { kind, context, receipt };
+  const values = readMany(r, readValue);
+  const merge = readMergeReport(r);
+  return merge === undefined
+    ? { kind, context, receipt, values }
+    : { kind, context, receipt, values, merge };
+}
+
+export function writeWriteOutcome(w: ByteWriter, outcome: RemoteWriteOutcome): void {
+  w.u8(WRITE_OUTCOMES.indexOf(outcome.kind));
+  if (outcome.kind === 'not-applied' || outcome.kind === 'indeterminate') {
+    writeProgress(w, outcome);
+    return;
+  }
+  w.u8(outcome.previous === undefined ? 0 : 1);
+  if (outcome.previous !== undefined) writeValue(w, outcome.previous);
+  if (outcome.kind === 'condition-failed') return;
+  writeDot(w, outcome.dot);
+  writeVector(w, outcome.context);
+  writeReceipt(w, outcome.receipt);
+}
+
+export function readWriteOutcome(r: ByteReader): RemoteWriteOutcome {
+  const kind = oneOf(WRITE_OUTCOMES, r.u8(), 'write outcome');
+  if (kind === 'not-applied' || kind === 'indeterminate') return { kind, ...readProgress(r) };
+  const previous = r.u8() === 0 ? undefined : readValue(r);
+  if (kind === 'condition-failed') return { kind, previous };
+  return { kind, previous, dot: readDot(r), context: readVector(r), receipt: readReceipt(r) };
+}
+
+type Outcomes = Extract<Reply, { kind: 'led-many' }>['outcomes'];
+
+const NOT_DONE = 0;
+const GOT = 1;
+const WROTE = 2;
+
+/** The outcomes of several requests of both kinds. */
+export function writeOutcomes(w: ByteWriter, outcomes: Outcomes): void {
+  w.varint(outcomes.length);
+  for (const outcome of outcomes) {
+    if (outcome === undefined) w.u8(NOT_DONE);
+    else if (isOfRead(outcome)) {
+      w.u8(GOT);
+      writeGetOutcome(w, outcome);
+    } else {
+      w.u8(WROTE);
+      writeWriteOutcome(w, outcome);
+    }
+  }
+}
+
+export function readOutcomes(r: ByteReader): Outcomes {
+  return readMany(r, (each) => {
+    const kind = each.u8();
+    if (kind === GOT) return readGetOutcome(each);
+    return kind === WROTE ? readWriteOutcome(each) : undefined;
+  });
+}
+
+function isOfRead(outcome: GetOutcome | RemoteWriteOutcome): outcome is GetOutcome {
+  return GET_OUTCOMES.some((kind) => kind === outcome.kind);
+}
+
+function writeMergeReport(w: ByteWriter, report: MergeReport | undefined): void {
+  w.u8(MERGE_REPORTS.indexOf(report?.kind));
+  if (report?.kind === 'merged') w.varint(report.siblingsCount);
+  else if (report?.kind === 'unmerged') w.text(report.why);
+}
+
+function readMergeReport(r: ByteReader): MergeReport | undefined {
+  const kind = oneOf(MERGE_REPORTS, r.u8(), 'merge report');
+  if (kind === undefined) return undefined;
+  return kind === 'merged' ? { kind, siblingsCount: r.varint() } : { kind, why: r.text() };
+}
+
+function writeValue(w: ByteWriter, live: LiveValue): void {
+  w.varint(live.expiresAt);
+  writeDot(w, live.dot);
+  w.varint(live.time);
+  w.bytes(live.value);
+}
+
+export function readValue(r: ByteReader): LiveValue {
+  return { expiresAt: r.varint(), dot: readDot(r), time: r.varint(), value: r.bytes() };
+}
+
+function writeReceipt(w: ByteWriter, receipt: Receipt): void {
+  const { nodes, fallbacks, durability, epoch, token } = receipt;
+  writeNodes(w, nodes);
+  writeNodes(w, fallbacks);
+  w.u8(token === undefined ? DURABILITIES.indexOf(durability) : WITH_TOKEN);
+  w.varint(epoch);
+  if (token !== undefined) w.varint(token);
+}
+
+function readReceipt(r: ByteReader): Receipt {
+  const nodes = readNodes(r);
+  const fallbacks = readNodes(r);
+  const kind = r.u8();
+  const who = { nodes, fallbacks };
+  if (kind === WITH_TOKEN) {
+    return { ...who, durability: 'fsync', epoch: r.varint(), token: r.varint() };
+  }
+  return { ...who, durability: oneOf(DURABILITIES, kind, 'durability'), epoch: r.varint() };
+}
+
+function writeNodes(w: ByteWriter, nodes: readonly NodeId[]): void {
+  w.varint(nodes.length);
+  for (const node of nodes) w.raw(Buffer.from(node, 'hex'));
+}
+
+function readNodes(r: ByteReader): NodeId[] {
+  return readMany(r, (each) => each.raw(NODE_ID_BYTES).toString('hex') as NodeId);
+}
+
+// Consistency levels, and the progress of requests.
+
+const NONE = 0;
+const NUMBER = 1;
+const NAMED = 2;
+
+/** `undefined` means the level of the keyspace. */
+export function writeLevel(w: ByteWriter, level: ConsistencyLevel | undefined): void {
+  if (level === undefined) w.u8(NONE);
+  else if (typeof level === 'string') w.u8(NAMED + LEVEL_NAMES.indexOf(level));
+  else {
+    w.u8(NUMBER);
+    w.varint(level);
+  }
+}
+
+/** Throws BAD_BYTES. */
+export function readLevel(r: ByteReader): ConsistencyLevel | undefined {
+  const kind = r.u8();
+  if (kind === NONE) return undefined;
+  if (kind === NUMBER) return r.varint();
+  const name = LEVEL_NAMES[kind - NAMED];
+  if (name === undefined) throw badBytes(`there is no level ${kind}`);
+  return name;
+}
+
+export function writeProgress(w: ByteWriter, { needed, got, dataCenter }: Progress): void {
+  w.varint(needed);
+  w.varint(got);
+  w.text(dataCenter ?? '');
+}
+
+export function readProgress(r: ByteReader): Progress {
+  const counts = { needed: r.varint(), got: r.varint() };
+  const dataCenter = r.text();
+  return dataCenter === '' ? counts : { ...counts, dataCenter };
+}

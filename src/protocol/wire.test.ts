@@ -1,0 +1,272 @@
+import { deepEqual, equal, ok, throws } from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { hasCode } from '../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+import { answerOf, mutants, refuseLargeAllocations } from '../base/test-fuzz.ts';
+import { casesOf } from '../base/test-repeats.ts';
+import type { HybridTime } from '../causality/hybrid-clock.ts';
+import { FRAME_BYTES_MAX } from '../host/host.ts';
+import { MESSAGE_BYTES_MAX, Outbox } from '../node/transport/remote-peers.ts';
+import {
+  CAPABILITIES,
+  type Capability,
+  CapabilitySet,
+  combineSupport,
+  OWN_CAPABILITIES,
+} from './capabilities.ts';
+import {
+  FRAME_HEADER_BYTES_MAX,
+  type FrameHeader,
+  type Message,
+  readHeader,
+  readMessage,
+  setTime,
+  writeHeader,
+  writeMessage,
+} from './wire.ts';
+
+refuseLargeAllocations(1024 * 1024);
+
+const HEADER: FrameHeader = {
+  ...{ clusterTag: 0xfedcba98, sender: 7, epoch: 3 },
+  time: (1_800_000_000_000 * 2048 + 5) as HybridTime,
+  capabilities: OWN_CAPABILITIES,
+  clusterUuid: Buffer.alloc(16, 0xa7),
+};
+const AT = { keyspace: 0 as KeyspaceNumber, slot: 12_182 as Slot, key: Buffer.from('foo') };
+const COPY = { kind: 'store-copy', ...AT, object: Buffer.from('any bytes') } as const;
+const MESSAGES: readonly Message[] = [
+  {
+    kind: 'request',
+    questionId: 0xffffffff,
+    request: { kind: 'store-copy', ...AT, object: Buffer.from('any bytes') },
+  },
+  {
+    kind: 'reply',
+    questionId: 9,
+    reply: { kind: 'refused', code: 'DISK_FULL', why: 'full', fix: 'Free it.' },
+  },
+  { kind: 'gossip', questionId: 4, gossip: { kind: 'closing', heartbeats: [] } },
+  { kind: 'request', questionId: 0, request: { kind: 'read-version', ...AT } },
+  { kind: 'relay', questionId: 5, targets: [1, 2 ** 21 - 1], request: COPY },
+  { kind: 'relay', questionId: 6, targets: [], request: COPY },
+  { kind: 'relayed', questionId: 7, asker: 2 ** 21 - 1, request: COPY },
+];
+
+/** What a node of release 967a4e78 supports. */
+const PREVIOUS: Capability[] = ['long-frames', 'batches', 'decrees', 'edits', 'transactions'];
+const NAMES = Object.keys(CAPABILITIES) as Capability[];
+
+function written(messages: readonly Message[], receiver = OWN_CAPABILITIES): Buffer {
+  const w = new ByteWriter();
+  writeHeader(w, HEADER, receiver);
+  for (const message of messages) writeMessage(w, message);
+  setTime(w, HEADER.time);
+  return w.copy();
+}
+
+function read(frame: Buffer): { header: FrameHeader; messages: Message[] } {
+  const r = new ByteReader(frame);
+  const header = readHeader(r);
+  const messages: Message[] = [];
+  while (r.left > 0) messages.push(readMessage(r));
+  return { header, messages };
+}
+
+function bytesOf(message: Message): string {
+  const w = new ByteWriter();
+  writeMessage(w, message);
+  return w.copy().toString('hex');
+}
+
+/** An empty frame of this format, in which the bytes `hex` follow the sender's node number. */
+function frameEndingIn(format: number, hex: string): Buffer {
+  return Buffer.concat([Buffer.of(format), written([]).subarray(1, 17), Buffer.from(hex, 'hex')]);
+}
+
+function namesIn(capabilities: CapabilitySet): Capability[] {
+  return NAMES.filter((name) => capabilities.has(name));
+}
+
+test('any set of capabilities survives both formats, in any epoch', () => {
+  const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
+  const property = fc.property(fc.subarray(NAMES), epochs, (names, epoch) => {
+    for (const receiver of [undefined, OWN_CAPABILITIES]) {
+      const w = new ByteWriter();
+      writeHeader(w, { ...HEADER, epoch, capabilities: CapabilitySet.of(names) }, receiver);
+      const { header, messages } = read(w.copy());
+      deepEqual([header.epoch, namesIn(header.capabilities), messages], [epoch, names, []]);
+    }
+  });
+  fc.assert(property, casesOf(200));
+});
+
+test('unknown capabilities are ignored, and missing bytes mean no support', () => {
+  const namesOf = (hex: string) => namesIn(read(frameEndingIn(14, hex)).header.capabilities);
+  deepEqual(namesOf(`0340${'ff'.repeat(64)}`), NAMES);
+  deepEqual(namesOf(`034002${'00'.repeat(62)}ff`), ['batches']);
+  deepEqual(namesOf('0300'), []);
+});
+
+test('each capability has its own number, and its row in docs/wire-protocol.md', () => {
+  equal(new Set(Object.values(CAPABILITIES)).size, NAMES.length);
+  const page = readFileSync(new URL('../../docs/wire-protocol.md', import.meta.url), 'utf8');
+  for (const [name, number] of Object.entries(CAPABILITIES)) {
+    ok(page.includes(`| ${number} \`${name}\``), name);
+  }
+});
+
+test('one member that lacks a capability outweighs members that were not heard', () => {
+  equal(combineSupport([true, true]), true);
+  equal(combineSupport([true, undefined]), undefined);
+  equal(combineSupport([undefined, false, true]), false);
+});
+
+test('the previous release finds its padding, and a first message that it drops', () => {
+  const frame = written(MESSAGES, CapabilitySet.of(PREVIOUS));
+  deepEqual(frame.subarray(0, 23), frameEndingIn(13, '838080808000'));
+  const first = readMessage(new ByteReader(frame, 23));
+  ok(first.kind === 'relayed' && first.asker >= 2 ** 21, 'its requester is no node number');
+  const r = new ByteReader(frame, 23);
+  const [, second, ...others] = [first, first, ...MESSAGES].map(() => readMessage(r));
+  ok(second?.kind === 'relayed' && second.asker === first.asker, 'the UUID is dropped too');
+  deepEqual(others, MESSAGES);
+  deepEqual(read(frame), { header: HEADER, messages: MESSAGES });
+});
+
+test('the capabilities of an earlier release follow from the padding of its epoch', () => {
+  for (const [epoch, bytes, padding] of [
+    [3, '03', 0],
+    [3, '8300', 1],
+    [3, '838000', 2],
+    [3, '83808000', 3],
+    [3, '8380808000', 4],
+    [3, '838080808000', 5],
+    [300, 'ac02', 0],
+    [300, 'ac8200', 1],
+    [300, 'ac828000', 2],
+    [300, 'ac82808000', 3],
+    [0, '00', 0],
+    [0, '8000', 1],
+  ] as const) {
+    const { header } = read(frameEndingIn(13, bytes));
+    deepEqual([header.epoch, namesIn(header.capabilities)], [epoch, PREVIOUS.slice(0, padding)]);
+  }
+});
+
+test('a frame contains its header and its messages in order', () => {
+  deepEqual(read(written(MESSAGES)), { header: HEADER, messages: MESSAGES });
+});
+
+test('the frame of docs/wire-protocol.md', () => {
+  const counted: Message = { kind: 'reply', questionId: 258, reply: { kind: 'count', count: 5 } };
+  const w = new ByteWriter();
+  const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
+  writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined }, OWN_CAPABILITIES);
+  setTime(w, HEADER.time);
+  writeMessage(w, counted);
+  const documented = '0e 000d18c2e2800005 fedcba98 00000007 03 01 3f 02 00000102 06 05';
+  deepEqual(read(Buffer.from(documented.replaceAll(' ', ''), 'hex')), read(w.copy()));
+});
+
+test('the relay of docs/wire-protocol.md, and the relayed request', () => {
+  const request = { ...COPY, object: Buffer.from('any') };
+  const relay: Message = { kind: 'relay', questionId: 258, targets: [9], request };
+  const relayed: Message = { kind: 'relayed', questionId: 258, asker: 7, request };
+  const copy = '00 00 2f96 03 666f6f 03 616e79';
+  const texts = [`04 00000102 01 00000009 ${copy}`, `05 00000102 00000007 ${copy}`];
+  for (const [index, message] of [relay, relayed].entries()) {
+    equal(bytesOf(message), texts[index]?.replaceAll(' ', ''));
+  }
+});
+
+test('the comparison of docs/wire-protocol.md', () => {
+  const nodes = (digest: string) => [{ node: 2_344, digests: Buffer.from(digest, 'hex') }];
+  const asked = { kind: 'compare-digests', keyspace: AT.keyspace, from: 7 } as const;
+  const told = { kind: 'digests', nodes: nodes('00000102fffffffe') } as const;
+  const request = { ...asked, nodes: nodes('00000102ffffffff') };
+  equal(
+    bytesOf({ kind: 'request', questionId: 258, request }),
+    '01 00000102 08 00 00000007 01 0928 00000102ffffffff'.replaceAll(' ', ''),
+  );
+  equal(
+    bytesOf({ kind: 'reply', questionId: 258, reply: told }),
+    '02 00000102 08 01 0928 00000102fffffffe'.replaceAll(' ', ''),
+  );
+});
+
+test('the fingerprints of docs/wire-protocol.md, and the answer', () => {
+  const toHash = 2 ** 32 - 1;
+  const fingerprints = Buffer.from('a1b2c3', 'hex');
+  const printed = { slot: 7 as Slot, fromHash: 0, toHash, fingerprints };
+  const { keyspace } = AT;
+  const request = { kind: 'compare-keys', keyspace, salt: 3, parts: [printed] } as const;
+  const answered = { toHash, digest: { high: 0, low: 0 }, places: [0], keys: [] };
+  equal(
+    bytesOf({ kind: 'request', questionId: 258, request }),
+    '01 00000102 0e 00 00000003 01 0007 00000000 ffffffff 01 a1b2c3'.replaceAll(' ', ''),
+  );
+  equal(
+    bytesOf({ kind: 'reply', questionId: 258, reply: { kind: 'keys', parts: [answered] } }),
+    '02 00000102 0e 01 ffffffff 0000000000000000 01 00 00'.replaceAll(' ', ''),
+  );
+});
+
+test('the vote of docs/wire-protocol.md', () => {
+  const ballot = { round: 1, node: 7 };
+  const request = { kind: 'prepare', epoch: 4, ballot, birth: 4_660 } as const;
+  const accepted = { ballot: { round: 1, node: 5 }, value: Buffer.from('any') };
+  equal(
+    bytesOf({ kind: 'request', questionId: 258, request }),
+    '01 00000102 11 04 01 07 b424'.replaceAll(' ', ''),
+  );
+  equal(
+    bytesOf({ kind: 'reply', questionId: 258, reply: { kind: 'promised', accepted } }),
+    '02 00000102 11 01 01 05 03 616e79'.replaceAll(' ', ''),
+  );
+});
+
+test('only copies to be stored can be relayed', () => {
+  const question = { kind: 'relay', questionId: 1, targets: [3] } as const;
+  const request = { kind: 'read-version', ...AT } as unknown as typeof COPY;
+  throws(
+    () => read(written([{ ...question, request }])),
+    (error) => hasCode(error, 'BAD_BYTES'),
+  );
+});
+
+test('a mutated frame is decoded or refused with BAD_BYTES', () => {
+  const frames = MESSAGES.map((message) => written([message])).concat(written(MESSAGES));
+  frames.push(written(MESSAGES, CapabilitySet.of(PREVIOUS)));
+  const property = fc.property(mutants(frames), (bytes) => {
+    answerOf(() => read(bytes), ['BAD_BYTES']);
+  });
+  fc.assert(property, casesOf(5_000));
+});
+
+test('an outbox puts all messages into one frame, then starts another', () => {
+  const outbox = new Outbox(HEADER);
+  const frames = MESSAGES.map((_, count) => {
+    for (const message of MESSAGES.slice(0, count + 1)) {
+      const w = new ByteWriter();
+      writeMessage(w, message);
+      outbox.add(w);
+    }
+    return Buffer.from(outbox.take(HEADER.time));
+  });
+  deepEqual(
+    frames.map((frame) => read(frame).messages.length),
+    MESSAGES.map((_, before) => before + 1),
+  );
+  deepEqual(read(frames.at(-1) as Buffer), { header: HEADER, messages: MESSAGES });
+});
+
+test('no header and no frame exceeds its maximum size', () => {
+  const w = new ByteWriter();
+  writeHeader(w, { ...HEADER, epoch: Number.MAX_SAFE_INTEGER });
+  equal(w.length, FRAME_HEADER_BYTES_MAX);
+  equal(MESSAGE_BYTES_MAX + 64 * 1024 + FRAME_HEADER_BYTES_MAX, FRAME_BYTES_MAX);
+});

@@ -1,0 +1,204 @@
+// The frame format between nodes. A header names the sender, its cluster, its epoch and its hybrid
+// time; then follow all messages for the receiver from one turn of the event loop. They share one
+// header, one checksum and one system call. Since every frame names its cluster, a node of another
+// cluster that reaches the wrong port is refused at once.
+//
+//   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
+//            varint epoch │ bytes capabilities (protocol/capabilities.ts)
+//            u8 6 │ 16 bytes cluster UUID, both only if the sender has one │ message*
+//   message  u8 direction: 1 request, 2 reply │ u32 question id │ message-codec.ts
+//            u8 direction: 3 gossip │ u32 exchange │ membership/gossip-message.ts
+//            u8 direction: 4 relay │ u32 question id │ varint count │ u32 node number* │ request
+//            u8 direction: 5 relayed │ u32 question id │ u32 requester's node number │ request
+//
+// The receiver of a `relay` carries out the request and sends it on, as `relayed`, to the members
+// that the relay lists. Each of them replies to the requester directly. Only copies to be stored
+// are relayed.
+//
+// A receiver that is not known to read format 14 gets format 13 (frame-format-13.ts), which differs
+// only in how the epoch, the capabilities and the UUID are written.
+
+import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import { type ClusterId, UUID_BYTES } from '../base/ids.ts';
+import type { HybridTime } from '../causality/hybrid-clock.ts';
+import { type GossipMessage, readGossip, writeGossip } from '../membership/gossip-message.ts';
+import { CAPABILITY_BYTES, CapabilitySet, OWN_CAPABILITIES } from './capabilities.ts';
+import { readMany } from './field-codec.ts';
+import {
+  FORMAT_13,
+  FORMAT_13_EXTRA_BYTES,
+  readFormat13,
+  writeFormat13,
+} from './frame-format-13.ts';
+import {
+  BATCH_REPLIES,
+  BATCH_REQUESTS,
+  readReply,
+  readRequest,
+  writeReply,
+  writeRequest,
+} from './message-codec.ts';
+import type { PassedRequest, Reply, Request } from './messages.ts';
+
+const WIRE_FORMAT = 14;
+const TIME_OFFSET = 1;
+const REQUEST = 1;
+const REPLY = 2;
+const GOSSIP = 3;
+const RELAY = 4;
+const RELAYED = 5;
+/** Precedes the cluster UUID. No message begins with this byte. */
+const UUID_MARK = Buffer.of(6);
+const DIRECTIONS = {
+  request: REQUEST,
+  reply: REPLY,
+  gossip: GOSSIP,
+  relay: RELAY,
+  relayed: RELAYED,
+} as const;
+
+export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + FORMAT_13_EXTRA_BYTES;
+export const SHORT_FRAME_BYTES_MAX = 16 * 1024 * 1024;
+
+/** The part of a header that stays the same for all frames of a sender within an epoch. */
+export interface Speaker {
+  /** First 32 bits of the cluster id. */
+  readonly clusterTag: number;
+  readonly sender: number;
+  readonly epoch: number;
+  /** See identity/cluster-identity.ts. In a header that was read, it is a view of the frame. */
+  readonly clusterUuid?: Buffer | undefined;
+  /** Defaults to the capabilities of this release. */
+  readonly capabilities?: CapabilitySet;
+}
+
+export interface FrameHeader extends Speaker {
+  readonly time: HybridTime;
+  readonly capabilities: CapabilitySet;
+}
+
+export type Message =
+  | { readonly kind: 'request'; readonly questionId: number; readonly request: Request }
+  | { readonly kind: 'reply'; readonly questionId: number; readonly reply: Reply }
+  | { readonly kind: 'gossip'; readonly questionId: number; readonly gossip: GossipMessage }
+  | Relay
+  | Relayed;
+
+/** A request to carry out and to send on to the members with these node numbers. */
+export interface Relay {
+  readonly kind: 'relay';
+  readonly questionId: number;
+  readonly targets: readonly number[];
+  readonly request: PassedRequest;
+}
+
+/** A request to carry out and to answer to the node with the number `asker`. */
+export interface Relayed {
+  readonly kind: 'relayed';
+  readonly questionId: number;
+  readonly asker: number;
+  readonly request: PassedRequest;
+}
+
+export function clusterTagOf(id: ClusterId): number {
+  return Number.parseInt(id.slice(0, 8), 16);
+}
+
+/**
+ * Starts a frame. Its time is set when it is sent. Without the capabilities of the `receiver`, the
+ * frame has the format that every release reads.
+ */
+export function writeHeader(w: ByteWriter, speaker: Speaker, receiver?: CapabilitySet): void {
+  const isCurrent = receiver?.has('frame-format-14') === true;
+  w.u8(isCurrent ? WIRE_FORMAT : FORMAT_13);
+  w.u32(0);
+  w.u32(0);
+  w.u32(speaker.clusterTag);
+  w.u32(speaker.sender);
+  const { clusterUuid, epoch, capabilities = OWN_CAPABILITIES } = speaker;
+  if (isCurrent) {
+    w.varint(epoch);
+    w.bytes(capabilities.bits);
+    if (clusterUuid === undefined) return;
+    w.raw(UUID_MARK);
+    w.raw(clusterUuid);
+  } else writeFormat13(w, { epoch, capabilities, clusterUuid });
+}
+
+/** Sets the time of the frame that begins at the start of `w`. */
+export function setTime(w: ByteWriter, time: HybridTime): void {
+  w.patchU32(TIME_OFFSET, Math.floor(time / 2 ** 32));
+  w.patchU32(TIME_OFFSET + 4, time >>> 0);
+}
+
+export function writeMessage(w: ByteWriter, message: Message): void {
+  w.u8(DIRECTIONS[message.kind]);
+  w.u32(message.questionId);
+  switch (message.kind) {
+    case 'reply':
+      writeReply(w, message.reply);
+      return;
+    case 'gossip':
+      writeGossip(w, message.gossip);
+      return;
+    case 'relay':
+      w.varint(message.targets.length);
+      for (const target of message.targets) w.u32(target);
+      break;
+    case 'relayed':
+      w.u32(message.asker);
+      break;
+    case 'request':
+  }
+  writeRequest(w, message.request);
+}
+
+/** Throws BAD_BYTES. */
+export function readHeader(r: ByteReader): FrameHeader {
+  const format = r.u8();
+  if (format !== WIRE_FORMAT && format !== FORMAT_13) {
+    throw badBytes(`wire format ${format}, this node speaks ${FORMAT_13} and ${WIRE_FORMAT}`);
+  }
+  const time = r.u32() * 2 ** 32 + r.u32();
+  if (time > Number.MAX_SAFE_INTEGER) throw badBytes('a hybrid time has more than 53 bits');
+  const [clusterTag, sender] = [r.u32(), r.u32()];
+  if (format === FORMAT_13) return { time, clusterTag, sender, ...readFormat13(r) };
+  const epoch = r.varint();
+  const capabilities = CapabilitySet.decode(r.bytes());
+  const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
+  return { time, clusterTag, sender, epoch, capabilities, clusterUuid };
+}
+
+/**
+ * Whether the message at this offset belongs to a batch. Its receiver copies what it keeps, so the
+ * frame need not be copied for it.
+ */
+export function isBatchAt(frame: Buffer, at: number): boolean {
+  const direction = frame[at];
+  const kind = frame[at + 5] as number;
+  if (direction === REQUEST) return BATCH_REQUESTS.includes(kind);
+  return direction === REPLY && BATCH_REPLIES.includes(kind);
+}
+
+/** Reads the next message. Its buffers are views of the frame. Throws BAD_BYTES. */
+export function readMessage(r: ByteReader): Message {
+  const direction = r.u8();
+  const questionId = r.u32();
+  if (direction === REPLY) return { kind: 'reply', questionId, reply: readReply(r) };
+  if (direction === REQUEST) return { kind: 'request', questionId, request: readRequest(r) };
+  if (direction === GOSSIP) return { kind: 'gossip', questionId, gossip: readGossip(r) };
+  if (direction === RELAY) {
+    const targets = readMany(r, (each) => each.u32());
+    return { kind: 'relay', questionId, targets, request: readCopy(r) };
+  }
+  if (direction === RELAYED) {
+    return { kind: 'relayed', questionId, asker: r.u32(), request: readCopy(r) };
+  }
+  throw badBytes(`there is no direction ${direction}`);
+}
+
+function readCopy(r: ByteReader): PassedRequest {
+  const request = readRequest(r);
+  if (request.kind === 'store-copy' || request.kind === 'store-many') return request;
+  throw badBytes(`a ${request.kind} is not passed on`);
+}

@@ -1,0 +1,145 @@
+// A value as DUMP answers it and RESTORE takes it:
+//
+//   u8 type: 0 string │ string (rdb-string.ts) │ u16 version, little-endian │ CRC-64 of all before
+
+import { hasCode } from '../base/errors.ts';
+import { integer64 } from '../base/integer64.ts';
+import { ByteInput, type Reading } from './byte-input.ts';
+import { Crc64 } from './crc64.ts';
+import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
+import { readString } from './rdb-string.ts';
+
+const STRING = 0;
+/** Before each library of functions. */
+const LIBRARY = 245;
+/** That of Redis 7.0, which every later one reads. */
+const VERSION = 10;
+/**
+ * Redis counts up to 79 and Valkey from 80. Strings are encoded the same way in every version,
+ * and a new encoding would be refused by its tag, so future versions are accepted too.
+ */
+const VERSION_MAX = 99;
+/** More than fit into the space that a cluster has for functions. */
+const LIBRARIES_MAX = 10_000;
+const SEAL_BYTES = 10;
+const INTEGER_FORMS = [
+  { bytes: 1, mark: 0xc0 },
+  { bytes: 2, mark: 0xc1 },
+  { bytes: 4, mark: 0xc2 },
+] as const;
+
+export function dumpOf(value: Buffer): Buffer {
+  return sealed(Buffer.concat([Buffer.of(STRING), ...stringParts(value)]));
+}
+
+/** What FUNCTION DUMP answers and FUNCTION RESTORE takes: (u8 245 │ string)*, and the same end. */
+export function dumpOfLibraries(libraries: readonly Buffer[]): Buffer {
+  const parts = libraries.flatMap((each) => [Buffer.of(LIBRARY), ...stringParts(each)]);
+  return sealed(Buffer.concat(parts));
+}
+
+/** Adds the version and the checksum. */
+export function sealed(content: Buffer): Buffer {
+  const body = Buffer.concat([content, Buffer.of(VERSION, 0)]);
+  return Buffer.concat([body, checksumOf(body).bytes()]);
+}
+
+function checksumOf(bytes: Buffer): Crc64 {
+  const checksum = new Crc64();
+  checksum.add(bytes);
+  return checksum;
+}
+
+/** Like Redis, but never compressed, which saves nothing on the way to another server. */
+function stringParts(value: Buffer): Buffer[] {
+  const integer = value.length <= 11 ? integer64(value) : undefined;
+  const form = INTEGER_FORMS.find(({ bytes }) => {
+    return integer !== undefined && BigInt.asIntN(8 * bytes, integer) === integer;
+  });
+  if (form !== undefined) {
+    const bytes = Buffer.alloc(1 + form.bytes, form.mark);
+    bytes.writeIntLE(Number(integer), 1, form.bytes);
+    return [bytes];
+  }
+  return [lengthOf(value.length), value];
+}
+
+function lengthOf(length: number): Buffer {
+  if (length < 64) return Buffer.of(length);
+  if (length < 16_384) return Buffer.of(64 | (length >> 8), length & 0xff);
+  const bytes = Buffer.alloc(5, 0x80);
+  bytes.writeUInt32BE(length, 1);
+  return bytes;
+}
+
+/**
+ * Why a dump cannot be read. `seal`: its version or checksum is wrong. `content`: it holds another
+ * type, or malformed bytes. `size`: its strings, decompressed, exceed the limit.
+ */
+export type DumpFault = 'seal' | 'content' | 'size';
+
+/** The string in a dump. Metadata that modules have attached to the key is dropped. */
+export function valueIn(dump: Buffer, bytesMax: number): Buffer | DumpFault {
+  return parseDump(dump, function* (input) {
+    if ((yield* readType(input)) !== STRING) return 'content';
+    const value = yield* readString(input, bytesMax);
+    return input.left > 0 ? 'content' : (value ?? 'size');
+  });
+}
+
+export function librariesIn(dump: Buffer, bytesMax: number): readonly Buffer[] | DumpFault {
+  return parseDump(dump, function* (input) {
+    const libraries: Buffer[] = [];
+    for (let room = bytesMax; input.left > 0; ) {
+      if ((yield* input.u8()) !== LIBRARY) return 'content';
+      const library = yield* readString(input, room);
+      if (library === undefined || libraries.length === LIBRARIES_MAX) return 'size';
+      libraries.push(library);
+      room -= library.length;
+    }
+    return libraries;
+  });
+}
+
+/**
+ * The type byte of the value in a dump, and the RDB version that gives it its meaning. The checksum
+ * is not verified, because Redis omits it in some of the payloads that it logs.
+ */
+export function typeOfDump(dump: Buffer): { type: number; version: number } | undefined {
+  const end = dump.length - SEAL_BYTES;
+  const type = end < 0 ? 'content' : parseBytes(dump.subarray(0, end), readType);
+  return type === 'content' ? undefined : { type, version: dump.readUInt16LE(end) };
+}
+
+function* readType(input: ByteInput): Reading<number> {
+  const first = yield* input.u8();
+  if (first !== KEY_METADATA) return first;
+  yield* skipKeyMetadata(input);
+  return yield* input.u8();
+}
+
+function parseDump<Content>(
+  dump: Buffer,
+  parse: (input: ByteInput) => Reading<Content | DumpFault>,
+): Content | DumpFault {
+  const end = dump.length - SEAL_BYTES;
+  if (end < 0 || dump.readUInt16LE(end) > VERSION_MAX) return 'seal';
+  if (!checksumOf(dump.subarray(0, end + 2)).isIn(dump.subarray(end + 2))) return 'seal';
+  return parseBytes(dump.subarray(0, end), parse);
+}
+
+/** Returns `content` if the bytes are malformed or end too early. */
+function parseBytes<Result>(
+  bytes: Buffer,
+  parse: (input: ByteInput) => Reading<Result>,
+): Result | 'content' {
+  const input = new ByteInput();
+  input.add(bytes);
+  try {
+    const { done, value } = parse(input).next();
+    return done ? value : 'content';
+  } catch (error) {
+    if (hasCode(error, 'BAD_BYTES')) return 'content';
+    throw error;
+  }
+}

@@ -1,0 +1,68 @@
+// Strings and lengths as Redis stores them in RDB files and in what DUMP answers. A length begins
+// with two bits that say how it continues. Where they are 11, the string is stored as an integer or
+// compressed. Source: rdb.c of Redis 7.4.
+
+import { badBytes } from '../base/bytes.ts';
+import type { ByteInput, Reading } from './byte-input.ts';
+import { decompressLzf } from './lzf.ts';
+
+/** How a string is stored. */
+type StringForm =
+  | { readonly kind: 'plain'; readonly length: number }
+  | { readonly kind: 'integer'; readonly bytes: 1 | 2 | 4 }
+  | { readonly kind: 'lzf'; readonly compressed: number; readonly length: number };
+
+function* readForm(input: ByteInput): Reading<StringForm> {
+  const first = yield* input.u8();
+  if (first >> 6 !== 3) return { kind: 'plain', length: yield* lengthAfter(input, first) };
+  switch (first & 63) {
+    case 0:
+      return { kind: 'integer', bytes: 1 };
+    case 1:
+      return { kind: 'integer', bytes: 2 };
+    case 2:
+      return { kind: 'integer', bytes: 4 };
+    case 3: {
+      const compressed = yield* readLength(input);
+      return { kind: 'lzf', compressed, length: yield* readLength(input) };
+    }
+    default:
+      throw badBytes(`there is no encoding ${first & 63} of strings`);
+  }
+}
+
+/** The next string; undefined if it has more than `most` bytes, which are then skipped. */
+export function* readString(input: ByteInput, most: number): Reading<Buffer | undefined> {
+  const form = yield* readForm(input);
+  if (form.kind === 'integer') {
+    return Buffer.from(String((yield* input.take(form.bytes)).readIntLE(0, form.bytes)));
+  }
+  const stored = form.kind === 'lzf' ? form.compressed : form.length;
+  // What a compressor has made longer than the text is no work of Redis.
+  if (form.length > most || stored > most) {
+    yield* input.skip(stored);
+    return undefined;
+  }
+  const bytes = yield* input.take(stored);
+  return form.kind === 'lzf' ? decompressLzf(bytes, form.length) : bytes;
+}
+
+export function* skipString(input: ByteInput): Reading<void> {
+  const form = yield* readForm(input);
+  if (form.kind === 'integer') yield* input.skip(form.bytes);
+  else yield* input.skip(form.kind === 'lzf' ? form.compressed : form.length);
+}
+
+export function* readLength(input: ByteInput): Reading<number> {
+  return yield* lengthAfter(input, yield* input.u8());
+}
+
+/** The length that begins with the byte `first`. */
+function* lengthAfter(input: ByteInput, first: number): Reading<number> {
+  if (first < 64) return first;
+  if (first < 128) return ((first & 63) << 8) | (yield* input.u8());
+  if (first === 0x80) return (yield* input.take(4)).readUInt32BE();
+  // Also identifiers of modules, which use all 64 bits and are only skipped.
+  if (first === 0x81) return Number((yield* input.take(8)).readBigUInt64BE());
+  throw badBytes(`${first} begins no length`);
+}

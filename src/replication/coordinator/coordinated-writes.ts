@@ -1,0 +1,423 @@
+// Runs a write on the node that coordinates it. If the outcome depends on the old value, a quorum
+// read first brings the local copy up to date. The write then gets a new dot in the local copy, the
+// object goes to all other replicas, and the outcome is decided when W copies are durable.
+
+import { KvorumError } from '../../base/errors.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { encodeObject } from '../../causality/object-format.ts';
+import { liveSiblings } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
+import type { Merger } from '../../merge/merger.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import {
+  fromAny,
+  intersects,
+  noProgress,
+  type QuorumRequirement,
+  type Share,
+} from '../../protocol/quorum-requirement.ts';
+import type {
+  LiveValue,
+  PutAll,
+  WriteOk,
+  WriteOutcome,
+  WriteRequest,
+} from '../../protocol/request.ts';
+import type { EditSupport } from '../leader/edit-support.ts';
+import { Succession } from '../leader/succession.ts';
+import type { Coordination, TransactionPlace } from '../leader/transactor.ts';
+import { extraMs } from '../load/admission.ts';
+import { CopyChecks } from '../quorum/copy-checks.ts';
+import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
+import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
+import { planRepeat } from '../quorum/missed-writes.ts';
+import type { QuorumReader, ReadResult, ReadTerms } from '../quorum/quorum-reader.ts';
+import { coverageOf } from '../quorum/read-coverage.ts';
+import {
+  type DeadlineSweep,
+  ReplicatedWrite,
+  type WriteTerms,
+} from '../quorum/replicated-write.ts';
+import type { RequestPlacement } from '../quorum/request-placement.ts';
+import type { StoreBatches } from '../quorum/store-batches.ts';
+import { isPlainPut, needsRead } from '../replica/change.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Minted, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
+
+export interface CoordinatedWriteDependencies {
+  readonly merger: Merger;
+  readonly placement: RequestPlacement;
+  readonly edits: EditSupport;
+  readonly reader: QuorumReader;
+  readonly ownDisk: DeadlineSweep;
+  readonly stores: StoreBatches;
+}
+
+interface Terms extends Pick<WriteTerms, 'need' | 'deadlineMs' | 'onMissed'>, VersionOptions {
+  /** Node numbers of all holders if this node is a fallback coordinator, otherwise empty. */
+  readonly targets: readonly number[];
+}
+
+interface MissedPut {
+  readonly written: WriteOk;
+  readonly missed: VersionVector;
+  readonly minted: Minted;
+}
+
+const NOBODY: readonly number[] = [];
+const NO_KEY = Buffer.alloc(0);
+
+export class CoordinatedWrites {
+  readonly #context: ReplicationContext;
+  readonly #merger: Merger;
+  readonly #placement: RequestPlacement;
+  readonly #edits: EditSupport;
+  readonly #reader: QuorumReader;
+  readonly #ownDisk: DeadlineSweep;
+  readonly #stores: StoreBatches;
+  readonly #succession: Succession;
+  readonly checks: CopyChecks;
+
+  constructor(context: ReplicationContext, dependencies: CoordinatedWriteDependencies) {
+    const { ownDisk, reader } = dependencies;
+    this.#context = context;
+    this.#merger = dependencies.merger;
+    this.#placement = dependencies.placement;
+    this.#edits = dependencies.edits;
+    this.#reader = reader;
+    this.#ownDisk = ownDisk;
+    this.#stores = dependencies.stores;
+    this.#succession = new Succession(context);
+    this.checks = new CopyChecks({ context, ownDisk, reader });
+  }
+
+  /** Not an async function, since most writes wait for nothing before they are replicated. */
+  write(
+    request: WriteRequest,
+    located: LocatedKey,
+    need: QuorumRequirement,
+  ): MaybePromise<WriteOutcome> {
+    const deadlineMs = this.#placement.deadline() + extraMs(request);
+    for (const share of need) {
+      const able = availableFor(this.#context.view, located, share);
+      if (able.got < able.needed) return { kind: 'not-applied', ...able };
+    }
+    if (!this.#placement.isPrimary(located)) {
+      if (!isPlainPut(request)) {
+        return { kind: 'not-applied', ...noProgress(need), why: NO_PRIMARY };
+      }
+      const targets = located.holders.map((member) => this.#context.view.nodeNumber(member));
+      return this.#put(request, located, { need, deadlineMs, targets });
+    }
+    const terms = { need, deadlineMs, targets: NOBODY };
+    if (!needsRead(request)) return this.#put(request, located, terms);
+    const mayCount = request.change.kind === 'edit' && this.#edits.isEverywhere();
+    const outcome = this.#readAndWrite(request, located, { ...terms, mayCount });
+    return request.change.kind === 'delete' ? outcome.then(asDeleteOutcome) : outcome;
+  }
+
+  /**
+   * Continues a plain put or delete that this node has written and sent in a batch to `holders`.
+   * The caller passes the answers of the others to `write`.
+   */
+  resumePut(
+    request: WriteRequest,
+    minted: Minted,
+    { holders, need, deadlineMs }: Pick<WriteTerms, 'holders' | 'need' | 'deadlineMs'>,
+  ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
+    // Meanwhile the slot may have moved away from this node.
+    const located = { ...this.#placement.locate(request, true), primaries: holders, holders };
+    const given = { need, deadlineMs, targets: NOBODY };
+    // A delete has read a quorum first, so what its replicas report is concurrent with it.
+    const terms = needsRead(request) ? given : this.#onTopIfMissed(request, located, given);
+    const write = new ReplicatedWrite(this.#context, minted, this.#writeTerms(located, terms));
+    return { write, outcome: write.resume() };
+  }
+
+  /**
+   * Where siblings are kept, a put with a context replaces only what that covers. The writes that
+   * it missed are its siblings, and so would be its own first attempt if it were written again.
+   */
+  #onTopIfMissed(request: WriteRequest, located: LocatedKey, terms: Terms): Terms {
+    const { conflictRule } = located.keyspace;
+    if (conflictRule === 'siblings' && request.context !== undefined) return terms;
+    const onMissed = (written: WriteOk, missed: VersionVector, minted: Minted) => {
+      return this.#putOnTop(request, located, terms, { written, missed, minted });
+    };
+    return { ...terms, onMissed };
+  }
+
+  /** Writes a plain put, twice if a replica knew an acknowledged write that the put lacked. */
+  #put(request: WriteRequest, located: LocatedKey, terms: Terms): MaybePromise<WriteOutcome> {
+    const write = () => {
+      return this.#writeAndReplicate(
+        request,
+        located,
+        this.#onTopIfMissed(request, located, terms),
+      );
+    };
+    if (!this.#context.rebuild.isRebuilding(located.at)) return write();
+    return this.learn(located.keyspace, located.at).then(write);
+  }
+
+  /**
+   * Brings the local copy of a key up to date before it takes a write while its slot is being
+   * rebuilt: the lost disk may have held acknowledged writes. If the other replicas cannot be
+   * reached, the copy stays as it is.
+   */
+  async learn(keyspace: Keyspace, at: KeyAt): Promise<void> {
+    const located = this.#placement.locatedAt(keyspace, at);
+    const need = this.#placement.limitedToAlive(this.#placement.needOfSide({}, keyspace), located);
+    await this.#readIntoCopy(located, { need, deadlineMs: this.#placement.deadline() });
+  }
+
+  /**
+   * A put must replace every write that was acknowledged before it began, whatever the clocks say.
+   * The local copy may have lacked such a write, and that write may have a later time than the put.
+   * If 2W > N, at least one of the W replicas that hold the put knew of it and reported it: it is
+   * in `missed`. If any sibling of `missed` is still there, a second write replaces it
+   * (missed-writes.ts). That write covers everything that was acknowledged before the put began,
+   * so a third one is never needed.
+   */
+  async #putOnTop(
+    request: WriteRequest,
+    located: LocatedKey,
+    terms: Terms,
+    { written, missed, minted }: MissedPut,
+  ): Promise<WriteOutcome> {
+    const { keyspace } = located;
+    const { deadlineMs, need } = terms;
+    if (!intersects(need, need, keyspace)) return written;
+    try {
+      const read = await this.#readIntoCopy(located, {
+        need: fromAny(1),
+        after: missed,
+        deadlineMs,
+      });
+      if (read.kind === 'no-answer') return indeterminateOutcome(need);
+      const repeat = planRepeat(keyspace, read.object, minted, missed);
+      if (repeat.kind === 'none') return written;
+      if (repeat.kind === 'discard' && terms.targets.length === 0) {
+        const discarding = this.#context.replica.discard(keyspace, located.at, repeat.dots);
+        const discarded = await this.#beforeDeadline(Promise.resolve(discarding), deadlineMs);
+        const outcome = discarded && (await this.#replicate(discarded, located, terms));
+        if (outcome?.kind === 'ok') return { ...written, context: outcome.context };
+        if (outcome !== undefined) return outcome;
+      }
+      const again = await this.#writeAndReplicate(request, located, terms);
+      return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
+    } catch (error) {
+      // A disk may refuse the second write, for example. The first one may still become visible.
+      if (!(error instanceof KvorumError)) throw error;
+      return indeterminateOutcome(need);
+    }
+  }
+
+  /** Reads a quorum and merges the result into the local copy. */
+  async #readIntoCopy({ keyspace, at }: LocatedKey, terms: ReadTerms): Promise<ReadResult> {
+    const read = await this.#reader.read(keyspace, at, terms);
+    if (read.kind === 'no-answer' || read.isOwn) return read;
+    const merged = this.#context.replica.merge(keyspace, at, encodeObject(read.object));
+    if (merged instanceof Promise) await this.#beforeDeadline(merged, terms.deadlineMs);
+    return read;
+  }
+
+  async #readAndWrite(
+    request: WriteRequest,
+    located: LocatedKey,
+    given: Terms,
+  ): Promise<WriteOutcome> {
+    const { keyspace } = located;
+    const { deadlineMs } = given;
+    const { home } = request;
+    if (!(await this.#succession.completed(keyspace, located.at.slot, deadlineMs))) {
+      return { kind: 'not-applied', ...noProgress(given.need) };
+    }
+    // The read must see every acknowledged write, so it asks for at least as many replicas as
+    // intersect every write quorum.
+    const [r, w] = [
+      this.#placement.needOfRead({ home }, located),
+      this.#placement.needOfSide({ home }, keyspace),
+    ];
+    const wanted = intersects(r, w, keyspace) ? r : w;
+    // Otherwise it asks those that are alive. What only a dead replica knows becomes concurrent.
+    const need = this.#placement.limitedToAlive(wanted, located);
+    const isDelete = request.change.kind === 'delete';
+    const coverage = isDelete ? coverageOf(this.#context.view, located, need) : undefined;
+    const terms = { ...given, coverage, mayDerive: this.#edits.mayDerive() };
+    if (request.change.kind === 'put-all') {
+      return this.#putAll(request, request.change, located, { ...terms, read: need });
+    }
+    const isMerged = keyspace.merge !== undefined;
+    if (request.condition === 'unchanged' && !isMerged) {
+      // The write is placed after the local copy, so that copy needs what the client has read.
+      const read = await this.#readIntoCopy(located, { need, deadlineMs, after: request.context });
+      if (read.kind === 'read') return this.#writeAndReplicate(request, located, terms);
+      if (!read.isBehind) return { ...read, kind: 'not-applied' };
+      terms.mayDerive = false;
+    }
+    const isCurrent = !isMerged && (await this.checks.isCurrent(keyspace, located.at, need));
+    if (isCurrent) return this.#writeAndReplicate(request, located, terms);
+    const read = await this.#readIntoCopy(located, { need, deadlineMs });
+    if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
+    const usesValue = request.change.kind === 'expire' || request.returnPrevious === true;
+    if (!usesValue || !isMerged) return this.#writeAndReplicate(request, located, terms);
+    const value = await this.#mergedValue(located, read.object);
+    if (value === undefined) return this.#writeAndReplicate(request, located, terms);
+    // What has come since the read is not in the merged value, and stays beside it.
+    const { context = read.object.context } = request;
+    const merged = { ...asPutOf(request, value), context };
+    const outcome = await this.#writeAndReplicate(merged, located, terms);
+    const saysPrevious = outcome.kind === 'ok' || outcome.kind === 'condition-failed';
+    return saysPrevious ? { ...outcome, previous: value } : outcome;
+  }
+
+  /** Everything for one other node leaves in one frame, so it gets all keys or none. */
+  async #putAll(
+    request: WriteRequest,
+    { value, others }: PutAll,
+    located: LocatedKey,
+    terms: Terms & { readonly read: QuorumRequirement },
+  ): Promise<WriteOutcome> {
+    const { keyspace, at } = located;
+    const { deadlineMs, read: need } = terms;
+    const keys = [{ key: request.key, value }, ...others];
+    const places = keys.map(({ key }) => ({ ...located, at: { ...at, key } }));
+    const reading = places.map((each) => this.#readIntoCopy(each, { need, deadlineMs }));
+    for (const read of await Promise.all(reading)) {
+      if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
+    }
+    const writes = keys.map(({ key, value }) => {
+      const change = { kind: 'put', value, expiresAt: 'default' } as const;
+      return [
+        { ...at, key },
+        { ...request, key, change, condition: 'absent' },
+      ] as const;
+    });
+    const writing = this.#context.replica.writeAll(keyspace, writes, terms);
+    const taken = await this.#beforeDeadline(writing, deadlineMs);
+    if (taken === undefined || 'kind' in taken) return this.#replicate(taken, located, terms);
+    const replicating = taken.map((minted, place) => {
+      const where = this.#writeTerms(places[place] as LocatedKey, terms);
+      return new ReplicatedWrite(this.#context, minted, where).run();
+    });
+    const outcomes = await Promise.all(replicating);
+    return outcomes.find(({ kind }) => kind !== 'ok') ?? (outcomes[0] as WriteOutcome);
+  }
+
+  /** The value that a read would return. Rejects with MERGE_FAILED. */
+  async #mergedValue(
+    { keyspace, at }: LocatedKey,
+    object: StoredObject,
+  ): Promise<LiveValue | undefined> {
+    const { view } = this.#context;
+    const live = liveSiblings(object, view.wallMs());
+    if (live.length === 0) return undefined;
+    const { values, merge } = await mergedValues(this.#merger, keyspace, at, live);
+    if (merge?.kind === 'unmerged') throw mergeFailed(merge.why);
+    return values[0];
+  }
+
+  /** Writes the local copy, which may have to wait for the old value from disk; then replicates. */
+  #writeAndReplicate(
+    request: WriteRequest,
+    located: LocatedKey,
+    terms: Terms,
+  ): MaybePromise<WriteOutcome> {
+    const { deadlineMs } = terms;
+    const turn = this.#context.replica.write(located.keyspace, located.at, request, terms);
+    const taken = turn instanceof Promise ? this.#beforeDeadline(turn, deadlineMs) : turn;
+    return thenOrNow(taken, (each) => this.#replicate(each, located, terms));
+  }
+
+  /** Resolves with undefined if the deadline passes first. */
+  #beforeDeadline<T>(promise: Promise<T>, deadlineMs: number): Promise<T | undefined> {
+    const { clock } = this.#context;
+    return new Promise((resolve, reject) => {
+      const timer = clock.after(deadlineMs - clock.monotonicMs(), () => resolve(undefined));
+      promise.then(resolve, reject).finally(() => timer.cancel());
+    });
+  }
+
+  /** Sends the object to all other primaries and waits for W durable copies. */
+  #replicate(
+    taken: Minted | Refusal | TooLate | undefined,
+    located: LocatedKey,
+    terms: Terms,
+  ): MaybePromise<WriteOutcome> {
+    if (taken === undefined || taken.kind === 'too-late') {
+      return {
+        kind: 'not-applied',
+        ...availableFor(this.#context.view, located, terms.need[0] as Share),
+      };
+    }
+    if (taken.kind === 'condition-failed') return taken;
+    return new ReplicatedWrite(this.#context, taken, this.#writeTerms(located, terms)).run();
+  }
+
+  #writeTerms(located: LocatedKey, { need, deadlineMs, onMissed }: Terms): WriteTerms {
+    const { keyspace, at, holders } = located;
+    const own = this.#placement.countedAs(located);
+    const ownDisk = this.#ownDisk;
+    const batches = this.#stores;
+    return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, onMissed };
+  }
+
+  /** How transactions read and write single keys. */
+  coordination(): Coordination {
+    const locate = ({ keyspace: { number }, slot }: TransactionPlace, key: Buffer) => {
+      const keyspace = this.#context.view.keyspace(number, slot);
+      return this.#placement.locatedAt(keyspace, { keyspace: number, slot, key });
+    };
+    return {
+      readIntoCopy: (place, key, terms) => this.#readIntoCopy(locate(place, key), terms),
+      mayDerive: () => this.#edits.mayDerive(),
+      leadsAlone: ({ keyspace, slot }, deadlineMs) => {
+        return this.#succession.completed(keyspace, slot, deadlineMs);
+      },
+      needs: (place) => {
+        const located = locate(place, NO_KEY);
+        const own = this.#placement.needOfSide(place, located.keyspace);
+        const w = intersects(own, own, located.keyspace) ? undefined : 'quorum';
+        return {
+          r: this.#placement.needOfRead({ r: 'quorum', home: place.home }, located),
+          w: this.#placement.needOfWrite({ w, home: place.home }, located),
+        };
+      },
+      put: async (place, request, { need, deadlineMs, onMissed }) => {
+        const located = locate(place, request.key);
+        // Also a former leader is a holder, and takes the place of nobody else.
+        const { holders: primaries, keyspace } = located;
+        const strict = { ...located, primaries, keyspace: { ...keyspace, isSloppy: false } };
+        const terms = { need, deadlineMs, onMissed, targets: NOBODY };
+        return this.#writeAndReplicate(request, strict, terms);
+      },
+    };
+  }
+}
+
+/** Turns a new expiry of a merged value into a put of that value: no replica has stored it yet. */
+function asPutOf(request: WriteRequest, { value }: LiveValue): WriteRequest {
+  const { change } = request;
+  if (change.kind !== 'expire') return request;
+  const put = { kind: 'put', value, expiresAt: change.expiresAt } as const;
+  return { ...request, change: put, condition: 'present' };
+}
+
+/** A delete that found no value has deleted nothing, even if it has written a tombstone. */
+function asDeleteOutcome(outcome: WriteOutcome): WriteOutcome {
+  const isMiss = outcome.kind === 'ok' && outcome.previous === undefined;
+  return isMiss ? { kind: 'condition-failed', previous: undefined } : outcome;
+}
+
+/** Outcome of a write that some replicas hold: it may or may not replace the old value. */
+function indeterminateOutcome(need: QuorumRequirement): WriteOutcome {
+  return { kind: 'indeterminate', ...noProgress(need) };
+}
+
+const NO_PRIMARY = {
+  code: 'NOT_ENOUGH_REPLICAS',
+  message: 'no primary of the key can be reached, and those who stand in take plain puts only',
+} as const;

@@ -1,0 +1,349 @@
+// The coordinator runs one client request from top to bottom. As a rule it is a primary of the key:
+// it assigns the dot of a write and counts the answers of the replicas. A node that is not a
+// primary forwards the request once, to the first primary that seems alive, in its own data center
+// if possible. When no primary seems alive, fallbacks coordinate the requests that need none: reads
+// of the copies that fallbacks hold, and plain puts, which they store with hints.
+//
+//   GET  quorum read → live values
+//   PUT  (quorum read, if the outcome depends on the old value) → new dot, write to the local copy
+//        → object to all other primaries → W durable copies → context and receipt
+//
+// This file routes requests. request-placement.ts finds their replicas and quorums, and
+// coordinated-writes.ts runs a write once it has reached its coordinator.
+//
+// Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.5 and 5.
+
+import { KvorumError, lineOf } from '../../base/errors.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { refuseFutureIncarnations } from '../../causality/context.ts';
+import { liveSiblings } from '../../causality/siblings.ts';
+import type { Edit } from '../../datatypes/edit.ts';
+import type { Merger } from '../../merge/merger.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { localFirst } from '../../protocol/cluster-view.ts';
+import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import type {
+  GetOutcome,
+  GetRequest,
+  Receipt,
+  TransactionItem,
+  TransactionRequest,
+  WriteOutcome,
+  WriteRequest,
+} from '../../protocol/request.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { editByTrial } from '../leader/edit-by-trial.ts';
+import { EditSupport } from '../leader/edit-support.ts';
+import type { Place } from '../leader/linear-keys.ts';
+import { LinearRequests } from '../leader/linear-requests.ts';
+import type { Reigns } from '../leader/reigns.ts';
+import { isContested, orAgain } from '../leader/succession.ts';
+import { Transactor } from '../leader/transactor.ts';
+import { extraMs } from '../load/admission.ts';
+import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
+import { type Hedger, noHedges } from '../quorum/hedger.ts';
+import type { LeaderClocks } from '../quorum/leader-clocks.ts';
+import type { LocatedKey } from '../quorum/located-key.ts';
+import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
+import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
+import { DeadlineSweep } from '../quorum/replicated-write.ts';
+import { RequestPlacement } from '../quorum/request-placement.ts';
+import { StoreBatches } from '../quorum/store-batches.ts';
+import { needsRead } from '../replica/change.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { CoordinatedWrites } from './coordinated-writes.ts';
+
+export class Coordinator {
+  readonly reader: QuorumReader;
+  readonly hedges = noHedges();
+  readonly #context: ReplicationContext;
+  readonly #merger: Merger;
+  readonly #edits: EditSupport;
+  readonly #forwarder: Forwarder;
+  readonly #placement: RequestPlacement;
+  readonly #linear: LinearRequests;
+  readonly ownDisk: DeadlineSweep;
+  readonly #writer: CoordinatedWrites;
+  readonly stores: StoreBatches;
+  readonly transactor: Transactor;
+
+  constructor(context: ReplicationContext, merger: Merger) {
+    this.#context = context;
+    this.#merger = merger;
+    this.reader = new QuorumReader(context, this.hedges);
+    this.#forwarder = new Forwarder(context, this.hedges);
+    this.#edits = new EditSupport(context);
+    this.#placement = new RequestPlacement(context);
+    this.#linear = new LinearRequests(context);
+    this.ownDisk = new DeadlineSweep(context.clock);
+    this.stores = new StoreBatches(context);
+    const { ownDisk, reader, stores } = this;
+    const [placement, edits] = [this.#placement, this.#edits];
+    const dependencies = { merger, placement, edits, reader, ownDisk, stores };
+    this.#writer = new CoordinatedWrites(context, dependencies);
+    this.transactor = new Transactor(context, this.#writer.coordination());
+  }
+
+  /** Those of this node over slots of linearizable keyspaces. */
+  get reigns(): Reigns {
+    return this.#linear.reigns;
+  }
+
+  get checks(): CoordinatedWrites['checks'] {
+    return this.#writer.checks;
+  }
+
+  /** See EditSupport.mayDerive(). */
+  mayDerive(): boolean {
+    return this.#edits.mayDerive();
+  }
+
+  get forwardHedger(): Hedger {
+    return this.#forwarder.hedger;
+  }
+
+  /** Those of other nodes, for batches and for requests of linearizable keyspaces. */
+  get leaderClocks(): LeaderClocks {
+    return this.#linear.clocks;
+  }
+
+  /** Call this when members have been added. */
+  extend(): void {
+    this.reader.hedger.extend();
+    this.#forwarder.extend();
+  }
+
+  /** Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE (of R). */
+  get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
+    const located = this.#placement.locate(request);
+    if (located.keyspace.isLinearizable) return this.#linear.get(request, placeOf(located));
+    const need = this.#placement.needOfRead(request, located);
+    if (this.#placement.mayCoordinate(located)) return this.#getHere(request, located, need);
+    const near = localFirst(this.#context.view, this.#placement.coordinators(located));
+    const forwarded = this.#forwarder.get(need, { home: this.#placement.home, ...request }, near);
+    return orAgain(this.#context, forwarded, (untilMs) => this.get(request, untilMs), endMs);
+  }
+
+  /**
+   * Runs a read that another node forwarded. Undefined if this node may not coordinate it: no
+   * request is forwarded twice.
+   */
+  getForwarded(request: GetRequest): MaybePromise<GetOutcome | undefined> {
+    const located = this.#placement.locate(request);
+    const { isLinearizable } = located.keyspace;
+    if (isLinearizable) return this.#linear.getForwarded(request, placeOf(located));
+    const need = this.#placement.needOfRead(request, located);
+    return this.#placement.takesForwarded(located)
+      ? this.#getHere(request, located, need)
+      : undefined;
+  }
+
+  #getHere(
+    request: GetRequest,
+    located: LocatedKey,
+    need: QuorumRequirement,
+  ): MaybePromise<GetOutcome> {
+    const { keyspace, at } = located;
+    const terms = { need, after: request.after, deadlineMs: this.#placement.deadline() };
+    const read = this.reader.read(keyspace, at, terms);
+    return thenOrNow(read, (result) => this.#outcomeOf(located, result));
+  }
+
+  #outcomeOf(located: LocatedKey, read: ReadResult): MaybePromise<GetOutcome> {
+    if (read.kind === 'no-answer') return read;
+    const { view } = this.#context;
+    const { keyspace, at } = located;
+    const { context } = read.object;
+    const receipt = this.#receiptOf(located, read.members);
+    const values = liveSiblings(read.object, view.wallMs());
+    if (values.length === 0) return { kind: 'missing', context, receipt };
+    const found = { kind: 'found', context, receipt, values } as const;
+    if (keyspace.merge === undefined) return found;
+    const merged = mergedValues(this.#merger, keyspace, at, values);
+    return thenOrNow(merged, (each) => ({ ...found, ...each }));
+  }
+
+  #receiptOf({ keyspace, primaries }: LocatedKey, members: readonly MemberIndex[]): Receipt {
+    const { view } = this.#context;
+    const nodes = members.map((member) => view.nodeId(member));
+    const fallbacks = nodes.filter((_, i) => !primaries.includes(members[i] as number));
+    return { nodes, fallbacks, durability: keyspace.durability, epoch: view.epoch };
+  }
+
+  /**
+   * Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE (of W),
+   * BAD_CONTEXT, TOO_MANY_SIBLINGS, VALUE_TOO_LARGE and MERGE_FAILED (for changes that use the old
+   * value).
+   *
+   * A write whose outcome depends on the old value runs on the first live primary, so that two such
+   * writes of a key run one after the other. SET NX therefore succeeds once, as long as the nodes
+   * agree on which of them are alive.
+   */
+  write(request: WriteRequest, endMs?: number): MaybePromise<WriteOutcome> {
+    const located = this.#placement.locate(request);
+    const { clock } = this.#context;
+    if (request.context !== undefined) refuseFutureIncarnations(request.context, clock.wallMs());
+    if (located.keyspace.isLinearizable) return this.#linear.write(request, placeOf(located));
+    const need = this.#placement.needOfWrite(request, located);
+    const asking = this.#whenEditsKnown(request, located);
+    if (asking !== undefined) return asking.then(() => this.write(request, endMs));
+    const { change } = request;
+    if (change.kind === 'edit' || change.kind === 'put-all') {
+      // Whoever leads the slot now, or after the next failure.
+      const isKnown = this.#edits.isAt(this.#placement.coordinators(located));
+      if (change.kind === 'put-all') {
+        if (!isKnown) return { kind: 'not-applied', ...noProgress(need), why: OLD_RELEASE };
+      } else if (!isKnown || located.keyspace.merge !== undefined) {
+        return this.#editByTrial(request, change);
+      }
+    }
+    if (
+      !this.#placement.mayCoordinate(located) ||
+      this.#placement.belongsToLeader(request, located)
+    ) {
+      const forwarded = this.#forward(request, located, need);
+      const led = needsRead(request) ? placeOf(located) : undefined;
+      const again = (untilMs: number) => this.write(request, untilMs);
+      return orAgain(this.#context, forwarded, again, endMs, led);
+    }
+    try {
+      const outcome = this.#writer.write(request, located, need);
+      if (!(outcome instanceof Promise)) return outcome;
+      return outcome.catch((error) => this.#writeAtAnotherNode(request, located, need, error));
+    } catch (error) {
+      return this.#writeAtAnotherNode(request, located, need, error);
+    }
+  }
+
+  /** Undefined unless the write has to wait until it is known who takes edits. */
+  #whenEditsKnown({ change }: WriteRequest, { at }: LocatedKey): Promise<unknown> | undefined {
+    const isEdit = change.kind === 'edit' || change.kind === 'put-all';
+    return isEdit ? this.#edits.whenKnown(at) : undefined;
+  }
+
+  #editByTrial(request: WriteRequest, change: Edit): Promise<WriteOutcome> {
+    const deadlineMs = this.#placement.deadline() + extraMs(request);
+    return editByTrial(request, change, {
+      get: async (each) => this.get(each),
+      write: async (each) => this.write(each),
+      isOver: () => this.#context.clock.monotonicMs() >= deadlineMs,
+      refuseUnmerged: (why) => {
+        throw mergeFailed(why);
+      },
+    });
+  }
+
+  /**
+   * Runs a write that another node forwarded, `lateMs` after its client began to wait; undefined as
+   * in getForwarded().
+   */
+  writeForwarded(request: WriteRequest, lateMs: number): MaybePromise<WriteOutcome | undefined> {
+    const located = this.#placement.locate(request);
+    const { isLinearizable } = located.keyspace;
+    if (isLinearizable) return this.#linear.writeForwarded(request, placeOf(located), lateMs);
+    const need = this.#placement.needOfWrite(request, located);
+    const asking = this.#whenEditsKnown(request, located);
+    if (asking !== undefined) return asking.then(() => this.writeForwarded(request, lateMs));
+    const { keyspace, at } = located;
+    // The sender may take this node for the leader by a topology that one of the two has not taken.
+    const isOpen = isContested(this.#context.view, keyspace, at.slot);
+    if (isOpen && this.#placement.belongsToLeader(request, located)) return undefined;
+    return this.#placement.takesForwarded(located)
+      ? this.#writer.write(request, located, need)
+      : undefined;
+  }
+
+  /** See Transactor.run, and LinearRequests.transact. */
+  transact(request: TransactionRequest, endMs?: number): Promise<WriteOutcome> {
+    const place = this.#placeOf(request);
+    if (place.keyspace.isLinearizable) return this.#linear.transact(request, place);
+    const run = this.transactor.run(request);
+    return orAgain(this.#context, run, (untilMs) => this.transact(request, untilMs), endMs);
+  }
+
+  /** Runs a transaction that another node forwarded; undefined if this node does not lead. */
+  async transactForwarded(
+    request: TransactionRequest,
+    lateMs: number,
+  ): Promise<WriteOutcome | undefined> {
+    const place = this.#placeOf(request);
+    if (!place.keyspace.isLinearizable) return this.transactor.runForwarded(request);
+    return this.#linear.transactForwarded(request, place, lateMs);
+  }
+
+  /**
+   * Repeats a delete that the member `lost` may have executed, at the primaries after it. The
+   * request must have `before`, so that it spares what was written since the first attempt.
+   */
+  retryDelete(request: WriteRequest, lost: MemberIndex): Promise<WriteOutcome> {
+    const located = this.#placement.locate(request, true);
+    const need = this.#placement.needOfWrite(request, located);
+    const { keyspace, primaries } = located;
+    const rest = primaries.slice(primaries.indexOf(lost) + 1);
+    return this.#forwarder.retry({ keyspace, need }, this.#placement.withHome(request), rest);
+  }
+
+  resumePut: CoordinatedWrites['resumePut'] = (...put) => this.#writer.resumePut(...put);
+
+  learn: CoordinatedWrites['learn'] = (keyspace, at) => this.#writer.learn(keyspace, at);
+
+  #placeOf({ keyspace, items }: TransactionRequest): Place {
+    this.#context.view.refuseOverruled(keyspace);
+    const slot = slotOf((items[0] as TransactionItem).key);
+    return { keyspace: this.#context.view.keyspace(keyspace, slot), slot };
+  }
+
+  async #forward(
+    request: WriteRequest,
+    located: LocatedKey,
+    need: QuorumRequirement,
+  ): Promise<WriteOutcome> {
+    const { view } = this.#context;
+    const { keyspace } = located;
+    const asked = this.#placement.coordinators(located);
+    // Conditional writes must meet at the same node, so they keep the order of the preference list.
+    const inOrder = needsRead(request) ? asked : localFirst(view, asked);
+    const outcome = await this.#forwarder.write(
+      { keyspace, need },
+      this.#placement.withHome(request),
+      inOrder,
+    );
+    if (outcome.kind !== 'not-applied' || asked !== located.primaries) return outcome;
+    // If the primaries have turned out to be down, fallbacks coordinate: try those.
+    return this.#placement.coordinators(located) === asked ? outcome : this.write(request);
+  }
+
+  /** The local disk refused the write and nothing was written: tries the other coordinators. */
+  async #writeAtAnotherNode(
+    request: WriteRequest,
+    located: LocatedKey,
+    need: QuorumRequirement,
+    error: unknown,
+  ) {
+    if (!(error instanceof KvorumError) || isRequestError(error.code)) throw error;
+    const { view } = this.#context;
+    const { keyspace } = located;
+    const why = { code: error.code, message: lineOf(error) };
+    // A busy leader goes on with the writes that it has accepted, so no other node may decide.
+    if (error.code === 'OVERLOADED' && needsRead(request)) {
+      return { kind: 'not-applied', ...noProgress(need), why } as const;
+    }
+    const able = localFirst(view, this.#placement.coordinators(located));
+    const others = able.filter((member) => member !== view.self);
+    const outcome = await this.#forwarder.write(
+      { keyspace, need },
+      this.#placement.withHome(request),
+      others,
+    );
+    return outcome.kind === 'not-applied' ? { why, ...outcome } : outcome;
+  }
+}
+
+function placeOf({ keyspace, at }: LocatedKey): Place {
+  return { keyspace, slot: at.slot };
+}
+
+const OLD_RELEASE = {
+  code: 'NOT_ENOUGH_REPLICAS',
+  message: 'a node runs a release that cannot write several keys at once: update it',
+} as const;

@@ -1,0 +1,73 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import { actorOf } from '../../causality/dot.ts';
+import { EMPTY_OBJECT, liveSiblings, writeSibling } from '../../causality/siblings.ts';
+import type { Edit } from '../../datatypes/edit.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { WriteReceipt, WriteRequest } from '../../protocol/request.ts';
+import { decide } from '../replica/change.ts';
+import { editByTrial, type Trial } from './edit-by-trial.ts';
+
+const KEY = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('n') };
+const ADD: Edit = { kind: 'edit', name: 'add', words: [Buffer.from('1')] };
+const RECEIPT: WriteReceipt = {
+  nodes: [],
+  fallbacks: [],
+  durability: 'fsync',
+  epoch: 1,
+  settled: Promise.resolve(),
+};
+
+/** A copy of one key, which answers in a later turn, as other nodes do. */
+function oneKey(): Trial & { readonly value: () => string | undefined } {
+  let object = EMPTY_OBJECT;
+  let counter = 0;
+  const write = async (request: WriteRequest) => {
+    await new Promise(setImmediate);
+    const decision = decide(DEFAULT_KEYSPACE, object, request, 1);
+    if (decision.kind === 'condition-failed') return decision;
+    counter += 1;
+    const dot = { actor: actorOf(1, 1), counter };
+    object = writeSibling(object, object.context, { ...decision, dot, time: counter });
+    const { previous } = decision;
+    return { kind: 'ok', dot, context: object.context, previous, receipt: RECEIPT } as const;
+  };
+  return {
+    write,
+    get: async () => {
+      await new Promise(setImmediate);
+      const { context } = object;
+      const values = liveSiblings(object, 1);
+      if (values.length === 0) return { kind: 'missing', context, receipt: RECEIPT };
+      return { kind: 'found', values, context, receipt: RECEIPT };
+    },
+    isOver: () => false,
+    refuseUnmerged: (why) => assert.fail(why),
+    value: () => liveSiblings(object, 1)[0]?.value.toString(),
+  };
+}
+
+test('of clients that count at the same time by trial, each counts once', async () => {
+  const trial = oneKey();
+  const outcomes = await Promise.all(
+    Array.from({ length: 30 }, () => editByTrial({ ...KEY, change: ADD }, ADD, trial)),
+  );
+  assert.equal(trial.value(), '30');
+  const before = outcomes.map((each) => each.kind === 'ok' && each.previous?.value.toString());
+  assert.equal(new Set(before).size, 30, 'each saw another value');
+});
+
+test('what writes nothing tells the value, and what finds no time says so', async () => {
+  const trial = oneKey();
+  await trial.write({ ...KEY, change: { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } });
+  const refused = await editByTrial({ ...KEY, change: ADD }, ADD, trial);
+  assert.equal(refused.kind, 'condition-failed');
+  assert.equal(refused.kind === 'condition-failed' && refused.previous?.value.toString(), 'x');
+  const late: Trial = {
+    ...trial,
+    get: async () => ({ kind: 'missing', context: [], receipt: RECEIPT }),
+    isOver: () => true,
+  };
+  assert.equal((await editByTrial({ ...KEY, change: ADD }, ADD, late)).kind, 'not-applied');
+});

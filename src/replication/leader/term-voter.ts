@@ -1,0 +1,217 @@
+// Answers the leaders of slots in linearizable keyspaces. A node that lost its disk, or gets the
+// slot only now, may have forgotten promises and writes: until it has been rebuilt, it keeps what
+// it gets but has no vote.
+
+import type { ByteSpan } from '../../base/bytes.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { SlotSet } from '../../base/slot-set.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import type { SlotAt } from '../../protocol/addressing.ts';
+import { ItemReader } from '../../protocol/batch-items.ts';
+import type { OtherCopy } from '../../protocol/copies.ts';
+import type { ItemsRequest, Reply } from '../../protocol/messages.ts';
+import type { TermAnswer, TermCopies, TermRequest } from '../../protocol/term-messages.ts';
+import type { Engine, KeySpan } from '../../storage/engine.ts';
+import type { Digest } from '../../storage/engine-key.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { PlainCopies } from '../replica/plain-copies.ts';
+import { termIn, termOf, WRITES_PER_TERM } from '../replica/term-store.ts';
+import { intentKeyOf } from './intent.ts';
+
+/** The answer to one of many copies; undefined: it could not be stored. */
+interface Single {
+  readonly index: number;
+  readonly reply: Reply | undefined;
+}
+
+export class TermVoter {
+  readonly #context: ReplicationContext;
+  readonly #copies: PlainCopies;
+  readonly #incoming = new PlainObject();
+
+  constructor(context: ReplicationContext) {
+    this.#context = context;
+    this.#copies = new PlainCopies(context, context.replica);
+  }
+
+  /** Rejects as Engine.write and Engine.get. */
+  answer(request: TermRequest): MaybePromise<Reply> {
+    switch (request.kind) {
+      case 'ask-terms':
+        return this.#promise(request);
+      case 'learn-key':
+        return this.#tell(request);
+      case 'keep-together':
+        return this.#keep(request);
+      case 'read-terms':
+        return this.#read(request);
+      case 'read-clock':
+        return { kind: 'clock', ms: Math.floor(this.#context.peers.clockMs()) };
+    }
+  }
+
+  /**
+   * Keeps many copies, each as #keep does. The usual ones, of slots whose leader is known, need no
+   * object of their own. Throws or rejects as Engine.write and Engine.get.
+   */
+  keepMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
+    const reader = new ItemReader(keyspace, items);
+    const kept: { readonly index: number; readonly at: SlotAt }[] = [];
+    const single: Promise<Single>[] = [];
+    let last = 0;
+    while (reader.next()) {
+      const { index, key, value } = reader;
+      const sequence = this.#mayKeep(key, value) ? this.#copies.merge(key, value) : 0;
+      if (sequence > 0) {
+        last = sequence;
+        kept.push({ index, at: { keyspace, slot: key.slot } });
+        continue;
+      }
+      // Copied, because the frame is used again while these may wait for the disk.
+      const object = Buffer.from(value.view());
+      const copies = [{ key: Buffer.from(key.view()), object }];
+      const term = termOf(decodeObject(object));
+      const keeping = this.#keep({ keyspace, slot: key.slot, term, copies });
+      single.push(
+        keeping.then(
+          (reply) => ({ index, reply }),
+          () => ({ index, reply: undefined }),
+        ),
+      );
+    }
+    const { engine } = this.#context;
+    const durable = last > engine.durableSequence() ? engine.whenDurable(last) : undefined;
+    if (durable === undefined && single.length === 0) return this.#keptMany(kept, []);
+    return Promise.all([Promise.all(single), durable]).then(([each]) => this.#keptMany(kept, each));
+  }
+
+  /** Whether this node votes about the slot, and has promised the very term of the object. */
+  #mayKeep(key: KeySpan, { bytes, from, length }: ByteSpan): boolean {
+    const object = this.#incoming;
+    if (!object.read(bytes, from, length)) return false;
+    return this.#context.terms.promised(key) === termIn(object.time) && this.#hasVote(key);
+  }
+
+  #keptMany(
+    kept: readonly { readonly index: number; readonly at: SlotAt }[],
+    single: readonly Single[],
+  ): Reply {
+    const refused: number[] = [];
+    const others: OtherCopy[] = [];
+    // The slot may have moved, or the disk may have failed, while the log was written.
+    for (const { at, index } of kept) if (!this.#hasVote(at)) refused.push(index);
+    for (const { index, reply } of single) {
+      if (reply?.kind !== 'stored-many') refused.push(index);
+      else for (const { context } of reply.others) others.push({ index, context });
+    }
+    return { kind: 'kept-many', refused, others };
+  }
+
+  /** Names the keys of whose slots this node cannot say that the sender leads them. */
+  confirmMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
+    const { terms } = this.#context;
+    const reader = new ItemReader(keyspace, items);
+    const differing: number[] = [];
+    const open: Promise<void>[] = [];
+    while (reader.next()) {
+      const { index, key, value } = reader;
+      const term = value.bytes.readUInt32BE(value.from);
+      if (terms.promised(key) !== term || !this.#hasVote(key)) {
+        differing.push(index);
+        continue;
+      }
+      const promise = terms.promise(key, term);
+      if (promise instanceof Promise) open.push(promise);
+    }
+    const reply: Reply = { kind: 'compared-many', differing };
+    return open.length === 0 ? reply : Promise.all(open).then(() => reply);
+  }
+
+  async #promise(request: Extract<TermRequest, { kind: 'ask-terms' }>): Promise<Reply> {
+    const { engine, terms } = this.#context;
+    const { keyspace, isNew } = request;
+    const open: (void | Promise<void>)[] = [];
+    const are = request.terms.map(({ slot, term }) => {
+      const at = { keyspace, slot };
+      const known = terms.promised(at);
+      const isPromised = this.#hasVote(at) && (isNew ? known < term : known <= term);
+      if (isPromised) open.push(terms.promise(at, term));
+      return isPromised;
+    });
+    // What they tell of comes before a promise in the log, and so is durable with it.
+    const digests = request.terms.map(({ slot }) => slotDigest(engine, { keyspace, slot }));
+    await Promise.all(open);
+    const answers = request.terms.map(({ slot }, place): TermAnswer => {
+      const term = terms.promised({ keyspace, slot });
+      return { isPromised: are[place] === true, term, digest: digests[place] as Digest };
+    });
+    return { kind: 'terms', answers };
+  }
+
+  async #tell(request: Extract<TermRequest, { kind: 'learn-key' }>): Promise<Reply> {
+    const { engine, replica, terms, view } = this.#context;
+    if (!this.#hasVote(request) || terms.promised(request) > request.term) return refused();
+    await terms.promise(request, request.term);
+    // The leader may be about to rely on all copies of the slot (Reigns.#settle).
+    const isIntent = request.key.equals(intentKeyOf(request.slot));
+    if (isIntent) await engine.whenDurable(engine.lastSequence());
+    const found = await replica.read(view.keyspace(request.keyspace), request);
+    if (found !== undefined) return { kind: 'object', object: found };
+    const absent = replica.objectOf(request, undefined);
+    return { kind: 'object', object: absent === EMPTY_OBJECT ? undefined : encodeObject(absent) };
+  }
+
+  async #keep(request: TermCopies): Promise<Reply> {
+    const { replica, terms, view } = this.#context;
+    const { copies, keyspace: number, slot, term } = request;
+    const keyspace = view.keyspace(number, slot);
+    const isHolder = view.holders(keyspace, slot).includes(view.self);
+    if (!isHolder) return refused();
+    const keys = copies.map(({ key }) => key);
+    const kept = await replica.together({ keyspace, slot }, keys, (turn) => {
+      // Nothing may come between this check and the write.
+      if (terms.promised(request) > term) return undefined;
+      const promise = terms.promise(request, term);
+      // It is awaited below, but not if the merge throws.
+      if (promise instanceof Promise) promise.catch(() => undefined);
+      return { promise, merged: turn.merge(copies) };
+    });
+    if (kept === undefined) return refused();
+    await kept.promise;
+    await replica.whenKept(keyspace, kept.merged);
+    // A copy of a later term may have come from a third node, behind the back of both.
+    const isLater = kept.merged.newestTime >= (term + 1) * WRITES_PER_TERM;
+    // While a slot is filling, its present primaries answer for what was written before.
+    const isNext = view.isFilling(slot) && !view.primaries(keyspace, slot).includes(view.self);
+    const counts = isNext || this.#hasVote(request);
+    return isLater || !counts ? refused() : { kind: 'stored-many', others: kept.merged.others };
+  }
+
+  async #read({ keyspace, slots }: Extract<TermRequest, { kind: 'read-terms' }>): Promise<Reply> {
+    const { terms } = this.#context;
+    const asked = SlotSet.ofBits(slots);
+    const found = [...terms.in(keyspace)].filter(({ slot }) => asked.has(slot));
+    // Others rely on what they hear of these promises.
+    await Promise.all(found.map((each) => terms.promise(each, each.term)));
+    return { kind: 'promises', terms: found.map(({ slot, term }) => ({ slot, term })) };
+  }
+
+  #hasVote(at: SlotAt): boolean {
+    const { rebuild, view } = this.#context;
+    const isHolder = view.holders(view.keyspace(at.keyspace), at.slot).includes(view.self);
+    return isHolder && !rebuild.isRebuilding(at);
+  }
+}
+
+/** Of this node's copy of the slot. */
+export function slotDigest(engine: Engine, { keyspace, slot }: SlotAt): Digest {
+  const words = engine.digests(keyspace)?.words;
+  return { high: words?.[2 * slot] ?? 0, low: words?.[2 * slot + 1] ?? 0 };
+}
+
+function refused(): Reply {
+  const why = 'the node has promised a later term of the slot, or has no vote in it';
+  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Ask for a later term.' };
+}

@@ -1,0 +1,264 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { hasCode } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { EditName } from '../../datatypes/edit.ts';
+import {
+  Admission,
+  ConcurrencyLimit,
+  IN_FLIGHT_MAX,
+  IN_FLIGHT_MIN,
+  type RequestClass,
+  valueBytesOf,
+} from './admission.ts';
+
+const MIB = 1024 * 1024;
+
+function admission() {
+  const world = new SimWorld(1);
+  return { world, admission: new Admission(world.node('n1').boot().clock) };
+}
+
+function isRefused(admission: Admission, kind: RequestClass, bytes = 0): boolean {
+  try {
+    admission.enter(kind, bytes);
+  } catch (error) {
+    assert.ok(hasCode(error, 'OVERLOADED'), String(error));
+    return true;
+  }
+  admission.leave(bytes);
+  return false;
+}
+
+/** With so many under way, who is refused of those that cannot wait. */
+const FILLS: readonly (readonly [inFlight: number, refused: readonly RequestClass[]])[] = [
+  [0, []],
+  [614, []],
+  [615, ['scan']],
+  [717, ['scan', 'comparison']],
+  [820, ['scan', 'comparison', 'read']],
+  [1_024, ['scan', 'comparison', 'read', 'write']],
+];
+
+for (const [inFlight, refused] of FILLS) {
+  test(`with ${inFlight} in flight these are refused: ${refused.join(', ') || 'none'}`, () => {
+    const { admission: door } = admission();
+    for (let i = 0; i < inFlight; i++) door.enter('write', 0);
+    const all: readonly RequestClass[] = ['scan', 'comparison', 'read', 'write'];
+    assert.deepEqual(
+      all.filter((kind) => isRefused(door, kind)),
+      refused,
+    );
+    for (let i = 0; i < inFlight; i++) door.leave(0);
+    assert.equal(door.inFlight, 0);
+  });
+}
+
+test('the bytes of values in flight are bounded', () => {
+  const { admission: door } = admission();
+  for (let i = 0; i < 64; i++) door.enter('write', MIB);
+  assert.ok(isRefused(door, 'write', 1));
+  assert.ok(!isRefused(door, 'read'));
+  door.leave(MIB);
+  assert.ok(!isRefused(door, 'write', MIB));
+});
+
+test('a place is freed however the work ends', async () => {
+  const { admission: door } = admission();
+  assert.equal(
+    door.run('scan', 0, () => 7),
+    7,
+  );
+  assert.throws(() => door.run('scan', 0, () => assert.fail('at once')));
+  await assert.rejects(async () => door.run('scan', 0, () => Promise.reject(new Error('later'))));
+  assert.equal(await door.run('scan', 0, async () => 8), 8);
+  assert.equal(door.inFlight, 0);
+});
+
+test('background work pauses for a second after a refusal', async () => {
+  const { world, admission: door } = admission();
+  assert.ok(!door.isBusy);
+  for (let i = 0; i < 1_024; i++) door.enter('write', 0);
+  assert.ok(isRefused(door, 'write'));
+  assert.ok(door.isBusy);
+  await world.runFor(1_001);
+  assert.ok(!door.isBusy);
+});
+
+test('requests that can wait do so from half of the hard limit on, reads before writes', () => {
+  const { admission: door } = admission();
+  const steps = [
+    [409, [false, false]],
+    [1, [true, false]],
+    [101, [true, false]],
+    [1, [true, true]],
+  ] as const;
+  for (const [more, expected] of steps) {
+    for (let i = 0; i < more; i++) door.enter('write', 0);
+    assert.deepEqual([door.isFull('read'), door.isFull('write')], expected, `${door.inFlight}`);
+    for (const kind of ['read', 'write'] as const) {
+      assert.equal(door.refusal(kind)?.code === 'OVERLOADED', door.isFull(kind));
+    }
+  }
+  assert.deepEqual([door.refused.read, door.refused.write], [3, 1]);
+});
+
+test('a waiting connection is notified once that a place is free', () => {
+  const { admission: door } = admission();
+  let calls = 0;
+  for (let i = 0; i < 600; i++) door.enter('write', 0);
+  door.whenFree(() => assert.fail('somebody else asked after him'));
+  door.whenFree(() => {
+    calls += 1;
+  });
+  for (let i = 0; i < 88; i++) door.leave(0);
+  assert.equal(calls, 0);
+  for (let i = 0; i < 10; i++) door.leave(0);
+  assert.equal(calls, 1);
+});
+
+interface SimpleNode {
+  readonly perSecond: number;
+  /** Of a request that nothing is in the way of. */
+  readonly leastMs: number;
+}
+
+/** Clients that always want more, after a calm time in which they did not. */
+function settled({ perSecond, leastMs }: SimpleNode, seconds = 25) {
+  const limit = new ConcurrencyLimit();
+  let nowMs = 0;
+  const rush = (untilMs: number, inFlight: () => number) => {
+    while (nowMs < untilMs) {
+      // Little's law: latency = requests in flight / throughput.
+      const tookMs = Math.max(leastMs, (inFlight() * 1_000) / perSecond);
+      limit.note(tookMs, inFlight(), nowMs);
+      nowMs += 1_000 / perSecond;
+    }
+  };
+  rush(1_000, () => 1);
+  rush(1_000 + seconds * 1_000, () => limit.value);
+  return limit;
+}
+
+/** How many are under way in the end. */
+const NODES: readonly (readonly [node: SimpleNode, least: number, most: number])[] = [
+  // About 40 ms of work, which is the queue that good batches need.
+  [{ perSecond: 20_000, leastMs: 2 }, 600, 1_000],
+  [{ perSecond: 10_000, leastMs: 2 }, 300, 500],
+  // Peers around the world: the latency is that of the network, not of a queue.
+  [{ perSecond: 20_000, leastMs: 300 }, IN_FLIGHT_MAX, IN_FLIGHT_MAX],
+  [{ perSecond: 4_000, leastMs: 300 }, 1_800, 3_000],
+  // So few requests are no queue, however long they take.
+  [{ perSecond: 500, leastMs: 2 }, IN_FLIGHT_MIN, 2 * IN_FLIGHT_MIN],
+];
+
+for (const [node, least, most] of NODES) {
+  const { perSecond, leastMs } = node;
+  test(`where ${perSecond} a second take ${leastMs} ms, ${least} to ${most} are under way`, () => {
+    const { value } = settled(node);
+    assert.ok(value >= least && value <= most, `${value}`);
+  });
+}
+
+test('the limit after ten minutes of overload is that after one minute', () => {
+  const soon = settled({ perSecond: 20_000, leastMs: 2 }, 65).value;
+  const late = settled({ perSecond: 20_000, leastMs: 2 }, 605).value;
+  assert.ok(late <= 1.3 * soon, `${soon}, then ${late}`);
+});
+
+test('a node that was slow at its start is measured again', () => {
+  const limit = new ConcurrencyLimit();
+  for (let nowMs = 0; nowMs < 40_000; nowMs += 0.1) {
+    const perSecond = Math.min(10_000, nowMs);
+    limit.note((limit.value * 1_000) / Math.max(100, perSecond), limit.value, nowMs);
+  }
+  assert.ok(limit.value < 500, `${limit.value}`);
+});
+
+test('a few requests that wait for a dead replica do not change the limit', () => {
+  const limit = new ConcurrencyLimit();
+  for (let done = 0; done < 50_000; done++) {
+    limit.note(done % 4 === 0 ? 3_000 : 5, limit.value, done);
+  }
+  assert.equal(limit.value, IN_FLIGHT_MAX);
+});
+
+test('the limit stays as long as places are free, however long requests take', () => {
+  const limit = new ConcurrencyLimit();
+  const { value } = limit;
+  for (let done = 0; done < 50_000; done++) limit.note(done < 1_000 ? 5 : 400, 200, done);
+  assert.equal(limit.value, value);
+});
+
+test('tells when the requests are over that were open at a moment', async () => {
+  const { admission: entered, world } = admission();
+  const { clock } = world.node('n2').boot();
+  const startMs = clock.monotonicMs();
+  entered.enter('write', 0);
+  entered.enterBatch(0);
+  entered.enterBatch(0);
+  await world.runFor(10);
+  entered.countEarlier();
+  const laterMs = clock.monotonicMs();
+  entered.enter('write', 0);
+  await world.runFor(10);
+  const end = (sinceMs: number) => [clock.monotonicMs() - sinceMs, clock.monotonicMs()] as const;
+  entered.ended(0, ...end(laterMs));
+  entered.leaveBatch(2, 0, ...end(startMs));
+  assert.equal(entered.hasEarlier, true);
+  entered.ended(0, ...end(startMs));
+  assert.equal(entered.hasEarlier, false);
+  assert.equal(entered.inFlight, 0);
+});
+
+test('after a stop of the process writes are refused for a second', async () => {
+  const { admission: door, world } = admission();
+  const { clock } = world.node('n2').boot();
+  const tick = () => door.awake(clock.monotonicMs());
+  tick();
+  await world.runFor(3_500);
+  tick();
+  assert.equal(door.refusal('write'), undefined, 'slow, because it starts');
+  for (let i = 0; i < 10; i++) tick();
+  await world.runFor(2_000);
+  assert.equal(door.refusal('write'), undefined);
+  tick();
+  await world.runFor(3_500);
+  for (const _ of [1, 2]) {
+    assert.equal(door.refusal('write')?.code, 'NOT_ENOUGH_REPLICAS');
+    assert.equal(door.refusal('read'), undefined);
+    tick();
+  }
+  await world.runFor(1_000);
+  assert.equal(door.refusal('write'), undefined);
+});
+
+test('requests in batches fill the places while batches are slow or others refused', async () => {
+  const { admission: entered, world } = admission();
+  const { clock } = world.node('n2').boot();
+  const isFullAfter = async (pauseMs: number, tookMs: number) => {
+    await world.runFor(pauseMs);
+    entered.leaveBatch(1, 0, tookMs, clock.monotonicMs());
+    return entered.isFull('write');
+  };
+  for (let i = 0; i < 1_000; i++) entered.enterBatch(0);
+  assert.equal(await isFullAfter(0, 20), false);
+  assert.equal(await isFullAfter(0, 300), true);
+  assert.equal(await isFullAfter(600, 20), true);
+  assert.equal(entered.refusal('write')?.code, 'OVERLOADED');
+  assert.equal(await isFullAfter(600, 20), true);
+  assert.equal(await isFullAfter(600, 20), false);
+});
+
+test('a short edit with a large offset counts as the value that it creates', () => {
+  const bytesOf = (name: EditName, line: string) => {
+    const words = line.split(' ').map((word) => Buffer.from(word));
+    const change = { kind: 'edit', name, words } as const;
+    return valueBytesOf({ keyspace: 0 as KeyspaceNumber, key: Buffer.from('k'), change });
+  };
+  assert.equal(bytesOf('set-bit', '7999999 1'), 1_000_000);
+  assert.equal(bytesOf('set-range', '999999 x'), 1_000_000);
+  assert.equal(bytesOf('bit-field', 'set u8 #999999 1'), 1_000_000);
+  assert.equal(bytesOf('append', '999999'), 6);
+});

@@ -1,0 +1,401 @@
+// Admission control: how a node stays responsive when clients ask for more than it can do. Each
+// request of a client occupies a place. The number of places adapts to what keeps the node busy
+// (ConcurrencyLimit).
+//
+//   places occupied          0 ──────── limit ──────────────────── 2 × limit
+//   on a connection          admitted  │ waits, is refused if that takes too long
+//   forwarded, or over HTTP  admitted  │ admitted: it cannot wait  │ refused
+//
+// A waiting request costs only its bytes, so a client that sends a burst is served in turn. A
+// request that waited too long is refused before any work is done for it, which costs little more
+// than its parsing. So admitted requests are answered in time, and the rest fail fast.
+//
+// Of the 2 × limit places, scans may use the first three fifths, comparisons of replicas seven
+// tenths, and reads four fifths. Writes may use all of them, because a read can be repeated.
+// Requests that another node sends on behalf of a request that it admitted are not refused here,
+// and gossip occupies no place. Background work of this node (hints, comparisons, purging) pauses
+// while requests are refused.
+//
+// A process that was stopped (SIGSTOP, a paused machine) finds old requests at its doors when it
+// goes on. Their senders may have given up, and others may have written since. So its servers
+// refuse writes for a moment.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { type EditName, edited } from '../../datatypes/edit.ts';
+import type { Clock } from '../../host/host.ts';
+import type { TransactionRequest, WriteRequest } from '../../protocol/request.ts';
+import { LatencyQuantile } from './latency-quantile.ts';
+
+export type RequestClass = 'write' | 'read' | 'comparison' | 'scan';
+
+/** Fraction of the places that each class may use. */
+const SHARES: Readonly<Record<RequestClass, number>> = {
+  write: 1,
+  read: 0.8,
+  comparison: 0.7,
+  scan: 0.6,
+};
+/**
+ * The place that a request in a batch occupies: it costs a fraction of the work and the memory of
+ * one alone. A power of two, so that sums are exact.
+ */
+const BATCHED_PLACE = 1 / 8;
+/**
+ * After a batch that took longer, each request in a batch counts as a whole place, until none was
+ * slow or refused for REST_MS. Many connections with small batches would otherwise queue for
+ * seconds without filling the places.
+ */
+const SLOW_BATCH_MS = 250;
+/** Number of places for requests that cannot wait, as a multiple of the limit. */
+const HARD_LIMIT_FACTOR = 2;
+/** No further write is admitted while writes with this many bytes of values are in flight. */
+const BYTES_MAX = 64 * 1024 * 1024;
+/** Time for which background work pauses after a refusal. */
+const REST_MS = 1_000;
+
+/** A gap between two calls of awake() that means that the process was stopped. */
+const STOPPED_MS = 3_000;
+/** How long it takes no writes then. Old commands are read in the first turns of the event loop. */
+const WAKING_MS = 1_000;
+/** The first calls of awake() tell nothing: on a busy machine a start takes as long as a stop. */
+const STARTING_TICKS = 10;
+
+/** Admission control as the servers see it. */
+export interface Gate {
+  /** The error for writes while they may be old, because the process was stopped until just now. */
+  readonly afterStop: KvorumError | undefined;
+  /** Whether no place is free for this class. Requests that can wait should do so. */
+  isFull(kind: 'read' | 'write'): boolean;
+  /** The error for a request that may have waited too long; undefined if it may still enter. */
+  refusal(kind: 'read' | 'write'): KvorumError | undefined;
+  /** Calls back once, when a place is free again. A later call replaces the earlier callback. */
+  whenFree(callback: () => void): void;
+}
+
+/** Shared by all refusals, because a stack trace for each would cost time under overload. */
+const OVERLOADED = new KvorumError(
+  'OVERLOADED',
+  'this node takes no such request now: it has more to do than it gets through in time',
+  'Nothing was done. Try again in 100 ms, and ask for less at once if it lasts.',
+);
+
+/** Not OVERLOADED: cluster clients would repeat the write by themselves, though it may be old. */
+const STOPPED = new KvorumError(
+  'NOT_ENOUGH_REPLICAS',
+  'this node was stopped until just now, and others may have written since this was sent',
+  'Nothing was done: send it again if it still holds.',
+);
+
+/**
+ * Requests that began so shortly before a moment count as later ones: a start time that is computed
+ * from a duration is not exact.
+ */
+const SAME_MOMENT_MS = 0.001;
+
+export class Admission implements Gate {
+  /** Number of refused requests by class. */
+  readonly refused: Record<RequestClass, number> = { write: 0, read: 0, comparison: 0, scan: 0 };
+  readonly #clock: Clock;
+  readonly #limit = new ConcurrencyLimit();
+  /** Occupied places. */
+  #inFlight = 0;
+  /** Number of requests in batches, and the places that each occupies beyond BATCHED_PLACE. */
+  #batched = 0;
+  #surcharge = 0;
+  #slowBatchMs = Number.NEGATIVE_INFINITY;
+  #bytes = 0;
+  #refusedMs = Number.NEGATIVE_INFINITY;
+  #onFree: (() => void) | undefined;
+  #ticks = 0;
+  #awakeMs = Number.POSITIVE_INFINITY;
+  #wokeMs = Number.NEGATIVE_INFINITY;
+  /** Places of the requests that began before the last call of countEarlier(). */
+  #earlier = 0;
+  #earlierMs = Number.NEGATIVE_INFINITY;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Number of requests, of which eight in a batch count as one. */
+  get inFlight(): number {
+    return Math.ceil(this.#inFlight);
+  }
+
+  /** Size of the values of the writes in flight. */
+  get inFlightBytes(): number {
+    return this.#bytes;
+  }
+
+  /** From now on `hasEarlier` tells whether any of the requests is open that are open now. */
+  countEarlier(): void {
+    this.#earlier = this.#inFlight;
+    this.#earlierMs = this.#clock.monotonicMs() - SAME_MOMENT_MS;
+  }
+
+  get hasEarlier(): boolean {
+    return this.#earlier > 0;
+  }
+
+  #leaveEarlier(places: number, startMs: number): void {
+    if (startMs < this.#earlierMs) this.#earlier -= places;
+  }
+
+  get limit(): number {
+    return this.#limit.steady;
+  }
+
+  isFull(kind: 'read' | 'write'): boolean {
+    return this.#load >= this.#limit.value * SHARES[kind] || this.#bytes >= BYTES_MAX;
+  }
+
+  get #load(): number {
+    return this.#inFlight + this.#batched * this.#surcharge;
+  }
+
+  /** To be called at least every second, with the monotonic time. */
+  awake(nowMs: number): void {
+    this.#ticks += 1;
+    if (this.#ticks <= STARTING_TICKS) return;
+    if (nowMs - this.#awakeMs > STOPPED_MS) this.#wokeMs = nowMs;
+    this.#awakeMs = nowMs;
+  }
+
+  get afterStop(): KvorumError | undefined {
+    const nowMs = this.#clock.monotonicMs();
+    // Sockets may be read before the next call of awake().
+    const isWaking = nowMs - this.#awakeMs > STOPPED_MS || nowMs - this.#wokeMs < WAKING_MS;
+    return isWaking ? STOPPED : undefined;
+  }
+
+  /** Whether background work should pause. */
+  get isBusy(): boolean {
+    return this.#clock.monotonicMs() - this.#refusedMs < REST_MS;
+  }
+
+  /**
+   * Occupies a place, which leave() or ended() frees. `bytes` is the size of the value that the
+   * request carries. Throws OVERLOADED.
+   */
+  enter(kind: RequestClass, bytes: number): void {
+    const places = HARD_LIMIT_FACTOR * this.#limit.steady * SHARES[kind];
+    const isTooMuch = bytes > 0 && this.#bytes >= BYTES_MAX;
+    if (this.#inFlight >= places || isTooMuch) throw this.#refused(kind);
+    this.#inFlight += 1;
+    this.#bytes += bytes;
+  }
+
+  /** Frees a place; `bytes` as for enter(). */
+  leave(bytes: number): void {
+    this.#inFlight -= 1;
+    this.#bytes -= bytes;
+    if (this.#onFree === undefined || this.isFull('write')) return;
+    const callBack = this.#onFree;
+    this.#onFree = undefined;
+    callBack();
+  }
+
+  refusal(kind: 'read' | 'write'): KvorumError | undefined {
+    if (this.isFull(kind)) return this.#refused(kind);
+    const late = kind === 'write' ? this.afterStop : undefined;
+    return late && this.#refused(kind, late);
+  }
+
+  whenFree(callback: () => void): void {
+    this.#onFree = callback;
+  }
+
+  /** The same for a request that had to wait for a disk or another node; counts its duration. */
+  ended(bytes: number, tookMs: number, nowMs: number): void {
+    this.#limit.note(tookMs, this.#load, nowMs);
+    this.#leaveEarlier(1, nowMs - tookMs);
+    this.leave(bytes);
+  }
+
+  /** Admits a request to a batch. Call it only if isFull() is false. */
+  enterBatch(bytes: number): void {
+    this.#inFlight += BATCHED_PLACE;
+    this.#batched += 1;
+    this.#bytes += bytes;
+  }
+
+  /** Ends `count` requests of a batch, with `bytes` in all. */
+  leaveBatch(count: number, bytes: number, tookMs: number, nowMs: number): void {
+    if (tookMs > SLOW_BATCH_MS) this.#slowBatchMs = nowMs;
+    const isAtRest = nowMs - Math.max(this.#slowBatchMs, this.#refusedMs) >= REST_MS;
+    this.#surcharge = isAtRest ? 0 : 1 - BATCHED_PLACE;
+    this.#limit.note(tookMs, this.#load, nowMs);
+    this.#batched -= count;
+    this.#leaveEarlier(count * BATCHED_PLACE, nowMs - tookMs);
+    this.#inFlight -= count * BATCHED_PLACE - 1;
+    this.leave(bytes);
+  }
+
+  /** Runs `work` in a place. Throws OVERLOADED, or what `work` throws. */
+  run<T>(kind: RequestClass, bytes: number, work: () => MaybePromise<T>): MaybePromise<T> {
+    this.enter(kind, bytes);
+    let result: MaybePromise<T> | undefined;
+    try {
+      result = work();
+    } finally {
+      if (!(result instanceof Promise)) this.leave(bytes);
+    }
+    if (!(result instanceof Promise)) return result;
+    const startMs = this.#clock.monotonicMs();
+    return result.finally(() => {
+      this.#leaveEarlier(1, startMs);
+      this.leave(bytes);
+    });
+  }
+
+  #refused(kind: RequestClass, why = OVERLOADED): KvorumError {
+    this.refused[kind] += 1;
+    this.#refusedMs = this.#clock.monotonicMs();
+    return why;
+  }
+}
+
+/** 12,000 requests a second to peers that are a third of a second away. */
+export const IN_FLIGHT_MAX = 4_096;
+/** This many requests form good batches, and a short queue even if each takes long. */
+export const IN_FLIGHT_MIN = 256;
+const IN_FLIGHT_FIRST = 512;
+
+const INTERVAL_MS = 100;
+/** Tolerated queueing time: batches need a queue, and garbage collections cause one. */
+const SLACK_MS = 40;
+const SHRINKS_TO = 0.8;
+const GROWS_TO = 1.05;
+/** Time with all places occupied after which a probe begins. */
+const PROBE_AFTER_MS = 10_000;
+/** Duration of a probe, in intervals. */
+const PROBE_INTERVALS = 5;
+/** The first intervals of a probe are not measured: earlier requests must end first. */
+const DRAIN_INTERVALS = 2;
+/** The limit during a probe. */
+const PROBE_LIMIT = 64;
+
+/**
+ * Adapts the number of requests that should be in flight on this node: as many as keep it busy.
+ * More would only wait inside the node, each with its memory, and at four times as many half of the
+ * node's time is spent on them (docs/replication.md).
+ *
+ * The least median latency seen so far is what the node, its disk and its peers need, be it a
+ * millisecond or a round trip around the world. If all places are occupied and the median exceeds
+ * twice that value, the rest is queueing time: the limit is set a fifth below the number of
+ * requests in flight. Otherwise it grows (additive increase: Chiu and Jain 1989; the excess over
+ * the shortest round trip as the sign of a queue: Brakmo and Peterson: "TCP Vegas", SIGCOMM 1994).
+ * The least latency changes over time, and a queue hides the change. After ten seconds with all
+ * places occupied, a short probe therefore admits very few requests and measures it again (as BBR
+ * does: Cardwell et al., ACM Queue 2016).
+ *
+ * Two other signals were measured and rejected. Late timers show how far the event loop is behind,
+ * but on a machine with other work fewer requests do not change that. The shortest latency of an
+ * interval (CoDel) requires a queue without overtaking, and some requests always find a short way.
+ * The median also ignores the few requests that wait for a dead replica until their deadline.
+ */
+export class ConcurrencyLimit {
+  #usual = new LatencyQuantile(0.5);
+  #limit = IN_FLIGHT_FIRST;
+  /** The least median latency since the last probe, in milliseconds. */
+  #leastUsualMs = Number.POSITIVE_INFINITY;
+  /** Monotonic time since which all places have been occupied without a probe. */
+  #fullSinceMs = 0;
+  /** Number of intervals that the current probe still takes; 0: no probe is running. */
+  #probeIntervalsLeft = 0;
+  #limitAfterProbe = 0;
+  #mostInFlight = 0;
+  #endsMs = Number.NEGATIVE_INFINITY;
+
+  get value(): number {
+    return this.#limit;
+  }
+
+  /** The limit without the effect of a probe, for requests that cannot wait for its end. */
+  get steady(): number {
+    return this.#probeIntervalsLeft > 0 ? this.#limitAfterProbe : this.#limit;
+  }
+
+  /** Counts a request that had to wait for a disk or another node and has ended. */
+  note(tookMs: number, inFlight: number, nowMs: number): void {
+    this.#usual.add(tookMs);
+    if (inFlight > this.#mostInFlight) this.#mostInFlight = inFlight;
+    const usualMs = this.#usual.ms;
+    if (usualMs !== undefined && nowMs >= this.#endsMs) this.#adapt(usualMs, nowMs);
+  }
+
+  #adapt(usualMs: number, nowMs: number): void {
+    const wasFull = this.#mostInFlight >= this.#limit;
+    const busy = Math.min(this.#limit, this.#mostInFlight);
+    this.#endsMs = nowMs + INTERVAL_MS;
+    this.#mostInFlight = 0;
+    if (this.#probeIntervalsLeft > 0) {
+      this.#probe(usualMs, nowMs);
+      return;
+    }
+    this.#leastUsualMs = Math.min(usualMs, this.#leastUsualMs);
+    if (!wasFull) {
+      this.#fullSinceMs = nowMs;
+      return;
+    }
+    if (usualMs <= 2 * this.#leastUsualMs + SLACK_MS) {
+      this.#limit = Math.min(IN_FLIGHT_MAX, Math.ceil(this.#limit * GROWS_TO));
+    } else {
+      this.#limit = Math.max(IN_FLIGHT_MIN, Math.floor(busy * SHRINKS_TO));
+    }
+    if (nowMs - this.#fullSinceMs >= PROBE_AFTER_MS) this.#beginProbe();
+  }
+
+  #beginProbe(): void {
+    this.#probeIntervalsLeft = PROBE_INTERVALS;
+    this.#limitAfterProbe = this.#limit;
+    this.#limit = PROBE_LIMIT;
+  }
+
+  #probe(usualMs: number, nowMs: number): void {
+    this.#probeIntervalsLeft -= 1;
+    if (this.#probeIntervalsLeft === PROBE_INTERVALS - DRAIN_INTERVALS)
+      this.#usual = new LatencyQuantile(0.5);
+    if (this.#probeIntervalsLeft > 0) return;
+    this.#leastUsualMs = usualMs;
+    this.#limit = this.#limitAfterProbe;
+    this.#fullSinceMs = nowMs;
+  }
+}
+
+/** Assumed throughput of a slow disk or link, in bytes per millisecond. */
+const BYTES_PER_MS = 2 * 1024;
+
+/** With a large offset, a few bytes of these edits create a value of megabytes. */
+const OFFSET_EDITS: readonly EditName[] = ['set-range', 'set-bit', 'bit-field'];
+
+/** Additional time limit of a write with a large value, in milliseconds. */
+export function extraMs(request: WriteRequest): number {
+  return Math.floor(valueBytesOf(request) / BYTES_PER_MS);
+}
+
+/** Size of the values that the transaction carries. */
+export function transactionBytes({ items }: Pick<TransactionRequest, 'items'>): number {
+  return items.reduce((sum, { change }) => {
+    return sum + (change?.kind === 'put' ? change.value.length : 0);
+  }, 0);
+}
+
+/** Size of the value, or part of one, that the write carries. */
+export function carriedBytesOf({ change }: WriteRequest): number {
+  if (change.kind === 'put') return change.value.length;
+  if (change.kind === 'put-all') {
+    return change.others.reduce((sum, { value }) => sum + value.length, change.value.length);
+  }
+  if (change.kind !== 'edit') return 0;
+  return change.words.reduce((sum, word) => sum + word.length, 0);
+}
+
+/** Size of the value, or part of one, that the write carries or is sure to create. */
+export function valueBytesOf(request: WriteRequest): number {
+  const { change } = request;
+  const carried = carriedBytesOf(request);
+  if (change.kind !== 'edit' || !OFFSET_EDITS.includes(change.name)) return carried;
+  return Math.max(carried, edited(change, undefined).next?.length ?? 0);
+}

@@ -1,0 +1,36 @@
+// The batches that a turn of the event loop fills, each with requests that have the same receivers.
+// They leave at its end.
+
+import type { Clock } from '../../host/host.ts';
+import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/batch-items.ts';
+
+interface FillingBatch {
+  readonly items: BatchItems;
+  send(): void;
+}
+
+export class FillingBatches<Batch extends FillingBatch> {
+  readonly #clock: Clock;
+  readonly #batches = new Map<string, Batch>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** The one that takes the next request. `name` says what its requests have in common. */
+  next(name: string, make: () => Batch): Batch {
+    const filling = this.#batches.get(name);
+    if (filling !== undefined && filling.items.length < BATCH_BYTES_MAX) return filling;
+    filling?.send();
+    if (this.#batches.size === 0) this.#clock.atTurnEnd(this.sendAll);
+    const batch = make();
+    this.#batches.set(name, batch);
+    return batch;
+  }
+
+  readonly sendAll = (): void => {
+    const batches = [...this.#batches.values()];
+    this.#batches.clear();
+    for (const batch of batches) batch.send();
+  };
+}

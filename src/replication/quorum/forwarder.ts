@@ -1,0 +1,310 @@
+// Forwards a request for a key of which this node is no primary, as a whole, to a node that is one.
+// A read may be repeated elsewhere. A write is repeated only if it certainly never arrived, since a
+// second coordinator would give it a second dot. A delete or a new expiry is also repeated after an
+// uncertain attempt, on the condition that nothing has been written since (docs/consistency.md).
+//
+// A write that depends on the old value must be decided by one node, the slot leader. It goes
+// to the next primary only if the leader is down or cannot write at all, never because the leader
+// is busy or late: both nodes would then decide such writes, and grant one lock twice.
+
+import { type ErrorCode, KvorumError, lineOf } from '../../base/errors.ts';
+import { tick } from '../../causality/hybrid-clock.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { type Answer, areLocal, type Question } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages.ts';
+import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import type {
+  GetOutcome,
+  GetRequest,
+  NotApplied,
+  WriteOutcome,
+  WriteRequest,
+} from '../../protocol/request.ts';
+import { extraMs } from '../load/admission.ts';
+import { needsRead } from '../replica/change.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
+import { LeaderClocks } from './leader-clocks.ts';
+
+export interface ForwardedTerms {
+  readonly keyspace: Keyspace;
+  readonly need: QuorumRequirement;
+}
+
+/** Added to the time limit of the coordinator, in milliseconds, for the way of its answer. */
+export const GRACE_MS = 200;
+
+const NO_RESPONSE = {
+  code: 'NO_ANSWER',
+  message: 'the node that coordinates the key did not respond',
+} as const;
+
+export class Forwarder {
+  readonly #context: ReplicationContext;
+  readonly #clocks: LeaderClocks;
+  /** Measures the answer times of forwarded reads. */
+  readonly hedger: Hedger;
+
+  constructor(context: ReplicationContext, hedges: HedgeCounters) {
+    this.#context = context;
+    this.#clocks = new LeaderClocks(context);
+    this.hedger = new Hedger(context, hedges);
+  }
+
+  /** Call this when members have been added. */
+  extend(): void {
+    this.hedger.extend();
+  }
+
+  /** Rejects if the request itself is wrong. */
+  get(
+    need: QuorumRequirement,
+    request: GetRequest,
+    primaries: readonly MemberIndex[],
+  ): Promise<GetOutcome> {
+    const budgetMs = this.#context.requestMs + GRACE_MS;
+    const task = { request, primaries, need, budgetMs };
+    return new ForwardedGet(this.#context, this.hedger, task).run();
+  }
+
+  /**
+   * Asks the next primary if one reports that it wrote nothing: a node that has just started may
+   * not see the others yet. Rejects if the request itself is wrong.
+   */
+  async write(
+    terms: ForwardedTerms,
+    request: WriteRequest,
+    primaries: readonly MemberIndex[],
+  ): Promise<WriteOutcome> {
+    const { clock, replica, requestMs, view } = this.#context;
+    const deadlineMs = clock.monotonicMs() + requestMs + extraMs(request);
+    const before = request.before ?? tick(replica.time, clock.wallMs());
+    let unwritten: NotApplied = { kind: 'not-applied', ...noProgress(terms.need) };
+    const members = this.#candidates(request, primaries);
+    for (const [place, member] of members.entries()) {
+      const answer = await this.#ask(member, request);
+      const isLate = clock.monotonicMs() >= deadlineMs;
+      if (answer.kind === 'lost' && answer.wasSent) {
+        const isOver = isLate || !mayRepeat(terms.keyspace, request);
+        const rest = isOver ? [] : members.slice(place + 1);
+        return this.retry(terms, { ...request, before }, rest);
+      }
+      if (answer.kind === 'lost' && (isLate || (needsRead(request) && view.isAlive(member)))) {
+        return { ...unwritten, why: NO_RESPONSE };
+      }
+      if (answer.kind === 'refused' && answer.code !== 'NOT_ENOUGH_REPLICAS') {
+        const error = errorOf(answer);
+        if (isRequestError(error.code)) throw error;
+        unwritten = { ...unwritten, why: { code: error.code, message: lineOf(error) } };
+        // The leader goes on with those that it has taken, so nobody else may decide this one.
+        if (error.code === 'OVERLOADED' && needsRead(request)) return unwritten;
+      }
+      // The next one may not know who leads the slot either, and decide beside that node.
+      if (answer.kind === 'refused' && needsRead(request) && view.isChanging) return unwritten;
+      if (answer.kind !== 'wrote') continue;
+      if (answer.outcome.kind !== 'not-applied') return this.#localOutcome(answer.outcome);
+      unwritten = answer.outcome;
+      // The leader has used up its time, so it is busy and not absent.
+      if (isLate && needsRead(request)) return unwritten;
+    }
+    return unwritten;
+  }
+
+  /** Repeats a write that may have succeeded: indeterminate unless the repetition succeeds. */
+  async retry(
+    terms: ForwardedTerms,
+    request: WriteRequest,
+    members: readonly MemberIndex[],
+  ): Promise<WriteOutcome> {
+    const outcome = await this.write(terms, request, members);
+    if (outcome.kind === 'ok') return outcome;
+    return { kind: 'indeterminate', ...noProgress(terms.need) };
+  }
+
+  /**
+   * The members that seem alive. Those that are slow or have a full disk come last, except for
+   * writes that depend on the old value: all nodes must send those to the same primary.
+   */
+  #candidates(request: WriteRequest, primaries: readonly MemberIndex[]): MemberIndex[] {
+    const { peers, view } = this.#context;
+    const alive = primaries.filter((member) => view.isAlive(member));
+    const { kind } = request.change;
+    if (kind === 'edit' || kind === 'put-all')
+      return alive.filter((member) => peers.supports(member, 'edits') === true);
+    if (needsRead(request)) return alive;
+    const isUnfit = (member: MemberIndex) => view.isDiskFull(member) || view.isSlow(member);
+    return alive.toSorted((a, b) => Number(isUnfit(a)) - Number(isUnfit(b)));
+  }
+
+  #ask(member: MemberIndex, request: WriteRequest): Promise<Answer> {
+    const budgetMs = this.#context.requestMs + extraMs(request) + GRACE_MS;
+    const build = (sentMs: number) => ({ kind: 'coordinate-write', sentMs, ...request }) as const;
+    return this.#clocks.forward(member, build, budgetMs);
+  }
+
+  #localOutcome(outcome: RemoteWriteOutcome): WriteOutcome {
+    if (outcome.kind !== 'ok') return outcome;
+    return { ...outcome, receipt: { ...outcome.receipt, settled: Promise.resolve() } };
+  }
+}
+
+/**
+ * Whether two attempts leave the same state as one. A repeated put would leave two siblings, and so
+ * would a repeated expiry in a keyspace that keeps siblings. Two tombstones are equivalent to one.
+ */
+function mayRepeat({ conflictRule }: Keyspace, { change, returnPrevious }: WriteRequest): boolean {
+  if (returnPrevious) return false;
+  return change.kind === 'delete' || (change.kind === 'expire' && conflictRule === 'latest');
+}
+
+export interface ForwardedGetTask {
+  readonly request: GetRequest;
+  readonly primaries: readonly MemberIndex[];
+  /** Quorum requirement to report if no node answers. */
+  readonly need: QuorumRequirement;
+  readonly budgetMs: number;
+}
+
+/**
+ * A read that is forwarded to a primary: the first one that seems alive and has not been late
+ * recently. The next primary is asked if that one is lost or refuses, and in parallel if it takes
+ * longer than usual (hedger.ts).
+ */
+export class ForwardedGet implements Question, PendingRead {
+  readonly request: Request;
+  readonly budgetMs: number;
+  slowAfterMs = 0;
+  lateAtMs = 0;
+  readonly #context: ReplicationContext;
+  readonly #hedger: Hedger;
+  /** Primaries that have not been asked yet, in order of preference. */
+  readonly #notAsked: MemberIndex[];
+  #first: MemberIndex | undefined;
+  #hedge: MemberIndex | undefined;
+  #probed: MemberIndex | undefined;
+  #askedMs = 0;
+  /** Number of answers that may still arrive. */
+  #outstanding = 0;
+  #best: GetOutcome;
+  /** Undefined before the read starts and after it has ended. */
+  #completion: PromiseWithResolvers<GetOutcome> | undefined;
+
+  constructor(context: ReplicationContext, hedger: Hedger, task: ForwardedGetTask) {
+    this.#context = context;
+    this.#hedger = hedger;
+    this.request = { kind: 'coordinate-get', ...task.request };
+    this.budgetMs = task.budgetMs;
+    this.#notAsked = task.primaries.filter((member) => context.view.isAlive(member));
+    this.#best = { kind: 'no-answer', ...noProgress(task.need) };
+  }
+
+  get isOver(): boolean {
+    return this.#completion === undefined;
+  }
+
+  /** Rejects if the request itself is wrong. */
+  run(): Promise<GetOutcome> {
+    const hedger = this.#hedger;
+    const completion = Promise.withResolvers<GetOutcome>();
+    this.#completion = completion;
+    this.#askedMs = this.#context.clock.monotonicMs();
+    this.#first = this.#askNext();
+    if (this.#first === undefined) {
+      this.#resolve();
+    } else {
+      this.lateAtMs = this.#askedMs + hedger.times.hedgeAfterMs(this.#first);
+      hedger.times.asked(this.#first, this.#askedMs);
+      hedger.watch(this.#first, this);
+      this.#probe();
+    }
+    return completion.promise;
+  }
+
+  onAnswer(member: MemberIndex, answer: Answer): void {
+    this.#outstanding -= 1;
+    this.#measure(member, answer);
+    if (this.#completion === undefined) return;
+    if (answer.kind === 'refused' && isRequestError(answer.code)) {
+      this.#completion.reject(errorOf(answer));
+      this.#completion = undefined;
+      return;
+    }
+    if (answer.kind === 'got') this.#best = answer.outcome;
+    if (this.#best.kind === 'no-answer') this.#askNext();
+    else if (member === this.#hedge) this.#hedger.counters.hedgeWins += 1;
+    if (this.#best.kind !== 'no-answer' || this.#outstanding === 0) this.#resolve();
+  }
+
+  onSlow(): void {
+    if (!this.isOver) this.#askNext();
+  }
+
+  hedge(): boolean {
+    this.#hedge = this.#askNext();
+    return this.#hedge !== undefined;
+  }
+
+  #resolve(): void {
+    this.#completion?.resolve(this.#best);
+    this.#completion = undefined;
+  }
+
+  /** Prefers members that have not been late recently. */
+  #askNext(): MemberIndex | undefined {
+    const hedger = this.#hedger;
+    const quick = this.#notAsked.findIndex((member) => !hedger.isLate(member, this.#askedMs));
+    const [member] = this.#notAsked.splice(Math.max(0, quick), 1);
+    if (member !== undefined) this.#ask(member);
+    return member;
+  }
+
+  #ask(member: MemberIndex): void {
+    this.#outstanding += 1;
+    this.slowAfterMs = this.#hedger.slowAfterMs(member);
+    this.#context.peers.ask([member], this);
+  }
+
+  /** Also asks a member that reads avoid, to notice its recovery, without waiting for it. */
+  #probe(): void {
+    const hedger = this.#hedger;
+    const { view } = this.#context;
+    const place = this.#notAsked.findIndex((member) => {
+      return areLocal(view, [member]) && hedger.maybeProbe(member, this.#askedMs);
+    });
+    if (place < 0) return;
+    this.#probed = this.#notAsked.splice(place, 1)[0] as MemberIndex;
+    hedger.times.asked(this.#probed, this.#askedMs);
+    this.#ask(this.#probed);
+  }
+
+  #measure(member: MemberIndex, answer: Answer): void {
+    if (member !== this.#first && member !== this.#probed) return;
+    const hedger = this.#hedger;
+    if (answer.kind === 'lost') {
+      hedger.times.lost(member);
+    } else {
+      const tookMs = this.#context.clock.monotonicMs() - this.#askedMs;
+      hedger.times.answered(member, tookMs, this.#hedge !== undefined);
+    }
+  }
+}
+
+/** Errors of the request itself: every other node would refuse it as well. */
+const REQUEST_ERRORS: readonly ErrorCode[] = [
+  'BAD_CONTEXT',
+  'BAD_OPTION',
+  'LEVEL_IMPOSSIBLE',
+  'MERGE_FAILED',
+  'NO_SUCH_KEYSPACE',
+  'TOO_MANY_SIBLINGS',
+  'VALUE_TOO_LARGE',
+];
+
+export function isRequestError(code: ErrorCode): boolean {
+  return REQUEST_ERRORS.includes(code);
+}
+
+export function errorOf({ code, why, fix }: Refused): KvorumError {
+  return new KvorumError(code, why, fix);
+}

@@ -1,0 +1,60 @@
+// What the merge function of a keyspace makes of the siblings that a read has found.
+
+import { KvorumError } from '../../base/errors.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { Merger } from '../../merge/merger.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { LiveValue, MergeReport } from '../../protocol/request.ts';
+
+/**
+ * What a read returns after the merge function of the keyspace was applied to all live siblings.
+ * The replicas keep the siblings until a client writes with the context of the read, which covers
+ * them all.
+ */
+export interface MergedValues {
+  readonly values: readonly LiveValue[];
+  readonly merge?: MergeReport;
+}
+
+/** `siblings` has at least one element, the newest first. Never throws or rejects. */
+export function mergedValues(
+  merger: Merger,
+  { name, merge: rule, limits }: Keyspace,
+  { key }: KeyAt,
+  siblings: readonly LiveValue[],
+): MaybePromise<MergedValues> {
+  if (rule === undefined) return { values: siblings };
+  const isLone = siblings.length === 1;
+  if (isLone && !merger.convertsSingleValue(rule)) return { values: siblings };
+  const oldestFirst = siblings.toReversed();
+  const inputs = oldestFirst.map(({ value, time }) => ({ value, time }));
+  const dots = oldestFirst.map(({ dot }) => dot);
+  const task = { rule, inputs, dots, bytesMax: limits.objectBytesMax, keyspace: name, key };
+  if (isLone) {
+    return thenOrNow(merger.convertSingleValue(task), (shown) => {
+      return { values: shown === undefined ? siblings : [mergedValueOf(siblings, shown)] };
+    });
+  }
+  return thenOrNow(merger.merge(task), (merging) => {
+    if (merging.kind === 'unmerged') return { values: siblings, merge: merging };
+    const values = [mergedValueOf(siblings, merging.value)];
+    return { values, merge: { kind: 'merged', siblingsCount: siblings.length } };
+  });
+}
+
+/**
+ * The merged value has the dot and time of the newest sibling, and expires with the last of them.
+ */
+function mergedValueOf(siblings: readonly LiveValue[], value: Buffer): LiveValue {
+  const [{ dot, time }] = siblings as readonly [LiveValue];
+  const isForEver = siblings.some(({ expiresAt }) => expiresAt === 0);
+  const expiresAt = isForEver ? 0 : Math.max(...siblings.map((each) => each.expiresAt));
+  return { value, expiresAt, dot, time };
+}
+
+/** For a caller that needs a single value. */
+export function mergeFailed(why: string): KvorumError {
+  const fix = 'Read them all with KV.GET or over HTTP, and write one with the context of that.';
+  return new KvorumError('MERGE_FAILED', `the siblings could not be merged: ${why}`, fix);
+}

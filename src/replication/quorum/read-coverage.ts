@@ -1,0 +1,38 @@
+// Whether the quorum read before a write is certain to see all acknowledged writes of the key.
+
+import type { SlotAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { majority } from '../../protocol/consistency-level.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import {
+  fromAny,
+  intersects,
+  type QuorumRequirement,
+  requirementOf,
+} from '../../protocol/quorum-requirement.ts';
+import type { ReadCoverage } from '../replica/change.ts';
+
+/** Whether every read that meets `read` intersects the writes of clients in every data center. */
+function intersectsAllWrites(keyspace: Keyspace, read: QuorumRequirement): boolean {
+  const homes = Object.keys(keyspace.copies ?? { anywhere: keyspace.n });
+  return homes.every((home) => {
+    const write = requirementOf(keyspace, { letter: 'W', level: keyspace.w, home });
+    return intersects(read, write, keyspace);
+  });
+}
+
+export function coverageOf(
+  view: ClusterView,
+  { keyspace, at }: { readonly keyspace: Keyspace; readonly at: SlotAt },
+  read: QuorumRequirement,
+): ReadCoverage {
+  if (!intersectsAllWrites(keyspace, read)) return 'some';
+  const hasFallbacks = keyspace.isSloppy && view.fallbacks(keyspace, at.slot).length > 0;
+  return hasFallbacks ? 'all-but-sloppy' : 'all';
+}
+
+/** Whether the reads of a transaction, which ask a quorum, can miss an acknowledged write. */
+export function mayMissWrites(keyspace: Keyspace): boolean {
+  if (keyspace.isLinearizable || keyspace.conflictRule !== 'latest') return false;
+  return !intersectsAllWrites(keyspace, fromAny(majority(keyspace.n)));
+}

@@ -1,0 +1,129 @@
+// Finds the replicas of a key, the nodes that may coordinate a request for it, and the quorum that
+// the request needs. All of it follows from this node's view of the cluster, without I/O.
+
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import {
+  amongOnly,
+  limitedTo,
+  type QuorumRequirement,
+  requirementOf,
+} from '../../protocol/quorum-requirement.ts';
+import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { needsRead } from '../replica/change.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { countAlive, type LocatedKey } from './located-key.ts';
+
+export class RequestPlacement {
+  readonly #context: ReplicationContext;
+
+  constructor(context: ReplicationContext) {
+    this.#context = context;
+  }
+
+  locate(request: GetRequest | WriteRequest, isBegun = false): LocatedKey {
+    if (!isBegun) this.#context.view.refuseOverruled(request.keyspace);
+    const slot = slotOf(request.key);
+    this.#context.traffic.note(slot);
+    const keyspace = this.#context.view.keyspace(request.keyspace, slot);
+    return this.locatedAt(keyspace, { keyspace: request.keyspace, slot, key: request.key });
+  }
+
+  locatedAt(keyspace: Keyspace, at: KeyAt): LocatedKey {
+    const { view } = this.#context;
+    const primaries = view.primaries(keyspace, at.slot);
+    return { keyspace, at, primaries, holders: view.holders(keyspace, at.slot) };
+  }
+
+  isPrimary({ primaries }: LocatedKey): boolean {
+    return primaries.includes(this.#context.view.self);
+  }
+
+  coordinators({ keyspace, at }: LocatedKey): readonly MemberIndex[] {
+    return coordinators(this.#context.view, keyspace, at.slot);
+  }
+
+  mayCoordinate(located: LocatedKey): boolean {
+    return this.isPrimary(located) || this.coordinators(located).includes(this.#context.view.self);
+  }
+
+  /** After a start it would pass over live primaries, and go by its own copy, which is old. */
+  takesForwarded(located: LocatedKey): boolean {
+    const { view } = this.#context;
+    return this.mayCoordinate(located) && !located.holders.some((each) => view.isUnknown(each));
+  }
+
+  /** Whether the outcome depends on the old value and another primary is the leader of the slot. */
+  belongsToLeader(request: WriteRequest, located: LocatedKey): boolean {
+    if (!needsRead(request) || !this.isPrimary(located)) return false;
+    const { view } = this.#context;
+    return view.leader(located.keyspace, located.at.slot) !== view.self;
+  }
+
+  /**
+   * The primary whose place this node takes in the quorum: itself, or one that it replaces as a
+   * fallback, if possible in its own data center.
+   */
+  countedAs({ keyspace, primaries }: LocatedKey): MemberIndex {
+    const { view } = this.#context;
+    if (primaries.includes(view.self)) return view.self;
+    const near = primaries.find((member) => {
+      return (
+        fallbackDataCenter(view, keyspace, member) === fallbackDataCenter(view, keyspace, view.self)
+      );
+    });
+    return near ?? (primaries[0] as MemberIndex);
+  }
+
+  get home(): string {
+    return this.#context.view.dataCenterOf(this.#context.view.self);
+  }
+
+  /** Adds this node's data center, which is what `local` means to the client that asked it. */
+  withHome(request: WriteRequest): WriteRequest {
+    return { home: this.home, ...request };
+  }
+
+  needOfRead(
+    { r, home }: Pick<GetRequest, 'r' | 'home'>,
+    { keyspace }: LocatedKey,
+  ): QuorumRequirement {
+    return requirementOf(keyspace, {
+      letter: 'R',
+      level: r ?? keyspace.r,
+      home: home ?? this.home,
+    });
+  }
+
+  /** While the slot moves, the write needs enough copies on both sides. */
+  needOfWrite(
+    request: Pick<WriteRequest, 'w' | 'home'>,
+    { keyspace, at, primaries }: LocatedKey,
+  ): QuorumRequirement {
+    const need = this.needOfSide(request, keyspace);
+    const other = this.#context.view.otherSide(keyspace, at.slot);
+    if (other === undefined) return need;
+    const { w } = request;
+    const level = typeof w === 'number' ? Math.min(w, other.keyspace.n) : w;
+    const needThere = this.needOfSide({ ...request, w: level }, other.keyspace);
+    return [...amongOnly(need, primaries), ...amongOnly(needThere, other.primaries)];
+  }
+
+  needOfSide({ w, home }: Pick<WriteRequest, 'w' | 'home'>, keyspace: Keyspace): QuorumRequirement {
+    return requirementOf(keyspace, {
+      letter: 'W',
+      level: w ?? keyspace.w,
+      home: home ?? this.home,
+    });
+  }
+
+  limitedToAlive(need: QuorumRequirement, { primaries }: LocatedKey): QuorumRequirement {
+    return limitedTo(need, (share) => countAlive(this.#context.view, primaries, share));
+  }
+
+  deadline(): number {
+    return this.#context.clock.monotonicMs() + this.#context.requestMs;
+  }
+}

@@ -1,0 +1,171 @@
+// Anti-entropy: periodically compares this node with every other replica of its slots and repairs
+// what differs. Members from which lost slots are still to be rebuilt (rebuild-state.ts) are
+// compared without waiting for the next period. What this node lacks altogether is copied first.
+
+import { messageOf } from '../../base/errors.ts';
+import { ALL_SLOTS } from '../../base/ids.ts';
+import type { Timer } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Comparison } from './comparison.ts';
+import { SlotCopier } from './slot-copier.ts';
+
+/** How far the copies of another member are in sync with those of this node. */
+export interface SyncState {
+  /** When all shared slots were last equal, in ms since 1970; 0 if they never were. */
+  readonly inSyncMs: number;
+  /** Number of slots that differed in the latest comparison, over all keyspaces. */
+  readonly slotsDiffering: number;
+  /**
+   * When the slot that was compared least recently was last in sync, in ms since 1970; 0 if a slot
+   * never was.
+   */
+  readonly oldestSlotMs: number;
+}
+
+export interface AntiEntropyPace {
+  /** Milliseconds between two comparisons with all members. */
+  readonly periodMs: number;
+  /** Limit for copying whole slots from other members; by default there is none. */
+  readonly moveBytesPerSecond?: number | undefined;
+}
+
+/** Interval at which it is checked whether a comparison is due. */
+const LOOK_MS = 1_000;
+
+/**
+ * First pause between attempts to rebuild slots. It doubles after each attempt without progress.
+ */
+const REBUILD_PAUSE_MS = 200;
+
+export class AntiEntropy {
+  readonly copier: SlotCopier;
+  readonly #context: ReplicationContext;
+  readonly #comparison: Comparison;
+  /** Milliseconds between two comparisons with all members. */
+  readonly #periodMs: number;
+  readonly #states = new Map<MemberIndex, SyncState>();
+  /** When the next comparison with all members is due, on the monotonic clock. */
+  #dueMs = 0;
+  #rebuildPauseMs = REBUILD_PAUSE_MS;
+  /** The epoch up to which the slots that this node lacks have been copied. */
+  #copiedEpoch = -1;
+  /** Slots that became rebuilt during this round. */
+  #slotsRecovered = 0;
+  #timer: Timer | undefined;
+
+  constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyPace) {
+    this.#context = context;
+    this.#comparison = comparison;
+    this.#periodMs = pace.periodMs;
+    this.copier = new SlotCopier(context, pace.moveBytesPerSecond);
+  }
+
+  /** By member; only members that share slots with this node and were compared. */
+  get states(): ReadonlyMap<MemberIndex, SyncState> {
+    return this.#states;
+  }
+
+  start(): void {
+    this.#dueMs = this.#context.clock.monotonicMs() + this.#periodMs;
+    this.#later();
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    this.copier.close();
+    this.#comparison.close();
+  }
+
+  #later(): void {
+    const { clock, rebuild } = this.#context;
+    const isUrgent = rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting;
+    const pauseMs = isUrgent ? this.#rebuildPauseMs : LOOK_MS;
+    this.#timer = clock.about(Math.min(pauseMs, this.#periodMs), () => this.#run());
+  }
+
+  /** One round: all members if the period has passed, otherwise only those needed for a rebuild. */
+  async #run(): Promise<void> {
+    const { admission, clock, rebuild, view } = this.#context;
+    const comparison = this.#comparison;
+    const isTime = clock.monotonicMs() >= this.#dueMs;
+    if (isTime) this.#dueMs = clock.monotonicMs() + this.#periodMs;
+    this.#slotsRecovered = 0;
+    let wasIdle = true;
+    this.#copiedEpoch = -1;
+    await this.#copy();
+    for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
+      if (member === view.self || !view.isAlive(member) || admission.isBusy) continue;
+      const isNeeded = rebuild.needsMember(member) || comparison.handOver.needsMember(member);
+      if (!isTime && !isNeeded) continue;
+      wasIdle = false;
+      try {
+        await this.#copy();
+        await this.#compareWith(member);
+      } catch (error) {
+        // The disk of this node failed. Client requests report that too; the next round retries.
+        this.#context.log.warn('not compared', { member, why: messageOf(error) });
+      }
+    }
+    const isWorthwhile = wasIdle || this.#slotsRecovered > 0;
+    this.#rebuildPauseMs = isWorthwhile ? REBUILD_PAUSE_MS : 2 * this.#rebuildPauseMs;
+    if (!comparison.isClosed) this.#later();
+  }
+
+  /**
+   * Copies what this node lacks altogether, once in a round and whenever it has got further slots.
+   * The next comparison would fetch their keys one by one.
+   */
+  async #copy(): Promise<void> {
+    const { rebuild, view } = this.#context;
+    while (rebuild.slotsWaiting > 0 && this.#copiedEpoch !== view.epoch) {
+      this.#copiedEpoch = view.epoch;
+      await this.copier.run();
+    }
+  }
+
+  async #compareWith(member: MemberIndex): Promise<void> {
+    const { clock, view } = this.#context;
+    const begunMs = clock.wallMs();
+    const shared = this.#keyspacesFor(member);
+    let slotsDiffering = 0;
+    let isComplete = shared.length > 0;
+    for (const keyspace of shared) {
+      if (!view.isAlive(member)) return;
+      const differing = await this.#compareIn(keyspace, member);
+      // A keyspace that the other side does not know or cannot read must not stop the comparison of
+      // the rest. A node of an earlier release has no numbered databases, and so no data in them.
+      if (differing !== undefined) slotsDiffering += differing;
+      else if (!isPlainDatabase(keyspace)) isComplete = false;
+    }
+    if (!isComplete) return;
+    const inSyncMs = slotsDiffering === 0 ? begunMs : (this.#states.get(member)?.inSyncMs ?? 0);
+    const oldestSlotMs = this.#comparison.syncTimes.oldestMs(shared, member);
+    this.#states.set(member, { inSyncMs, slotsDiffering, oldestSlotMs });
+  }
+
+  /**
+   * The keyspaces worth comparing. Databases without a configuration are skipped while this node
+   * holds no data in them and is not rebuilding them: if the other member holds data, it starts the
+   * comparison itself.
+   */
+  #keyspacesFor(member: MemberIndex): Keyspace[] {
+    const { engine, keyspaces, rebuild } = this.#context;
+    const used = keyspaces.filter((keyspace) => {
+      if (!isPlainDatabase(keyspace) || rebuild.needsMemberIn(keyspace, member)) return true;
+      if (this.#comparison.handOver.needsMemberIn(keyspace, member)) return true;
+      return engine.digests(keyspace.number) !== undefined;
+    });
+    return used.filter(
+      (keyspace) => this.#comparison.sharing.with(member, keyspace).slots.size > 0,
+    );
+  }
+
+  /** Number of slots that differed; undefined if the comparison was incomplete. */
+  async #compareIn(keyspace: Keyspace, member: MemberIndex) {
+    const result = await this.#comparison.run({ member, keyspace, ...ALL_SLOTS });
+    this.#slotsRecovered += result?.recovered ?? 0;
+    return result?.isComplete ? result.differing : undefined;
+  }
+}

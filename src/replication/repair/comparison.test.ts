@@ -1,0 +1,214 @@
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
+import { actorOf } from '../../causality/dot.ts';
+import { encodeObject } from '../../causality/object-format.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import { slotOf } from '../../ring/slot.ts';
+import type { Engine } from '../../storage/engine.ts';
+import { openEngine } from '../../storage/open-engine.ts';
+import { corruption } from '../../storage/storage-errors.ts';
+import { OWNER } from '../../storage/test-engine.ts';
+import { listOwnKeys } from '../replica/local-keys.ts';
+import type { ComparisonResult } from './comparison.ts';
+import { Side, Traffic } from './test-sides.ts';
+
+const KEYSPACE = DEFAULT_KEYSPACE;
+
+class Pair {
+  readonly world = new SimWorld(1);
+  readonly one: Side;
+  readonly two: Side;
+
+  private constructor(world: SimWorld, one: Side, two: Side) {
+    this.world = world;
+    this.one = one;
+    this.two = two;
+    one.meet(two);
+    two.meet(one);
+  }
+
+  /** `damaged` is a slot that `two` cannot read. */
+  static async open(damaged?: Slot): Promise<Pair> {
+    const world = new SimWorld(1);
+    const sides: Side[] = [];
+    for (const self of [0, 1]) {
+      const host = world.node(`n${self}`).boot();
+      const engine = await world.settle(openEngine(host, OWNER));
+      if (self === 1 && damaged !== undefined) damage(engine, damaged);
+      sides.push(new Side(self, engine, host.clock));
+    }
+    return new Pair(world, sides[0] as Side, sides[1] as Side);
+  }
+
+  /** Node number `node` writes the key for the `counter`th time, on top of its earlier writes. */
+  put(side: Side, key: string, counter = 1, node = 9): Promise<void> {
+    return this.world.settle(this.#put(side, key, counter, node));
+  }
+
+  async #put(side: Side, key: string, counter: number, node: number): Promise<void> {
+    const bytes = Buffer.from(key);
+    const at = { keyspace: KEYSPACE.number, slot: slotOf(bytes), key: bytes };
+    const dot = { actor: actorOf(node, 1), counter };
+    const value = Buffer.from(`${key} ${counter}`);
+    const sibling = { dot, time: counter, expiresAt: 0, isTombstone: false, value };
+    const object = encodeObject({ context: [dot], siblings: [sibling] });
+    await side.replica.merge(KEYSPACE, at, object);
+  }
+
+  /** Writes to both sides for a second: some keys on one of them, some on both. */
+  async write(names: readonly string[]): Promise<void> {
+    for (const [i, name] of names.entries()) {
+      if (i % 3 !== 0) await this.#put(this.one, name, 2 + i, 5);
+      if (i % 3 !== 1) await this.#put(this.two, name, 2 + i, 6);
+      await this.world.sleep(1_000 / names.length);
+    }
+  }
+
+  /** The result that `one` gets, and the messages that the two exchange for it. */
+  async compare(isComplete = true): Promise<{ result: ComparisonResult; traffic: Traffic }> {
+    const { one, world } = this;
+    one.traffic = new Traffic();
+    const compared = { member: 1, keyspace: KEYSPACE, ...ALL_SLOTS };
+    const result = await world.settle(one.comparison.run(compared));
+    ok(result !== undefined);
+    equal(result.isComplete, isComplete);
+    return { result, traffic: one.traffic };
+  }
+
+  async contents(side: Side): Promise<string[]> {
+    const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
+    const from = { slot: 0 as Slot, hash: 0 };
+    const listing = listOwnKeys(side.context, { kind: 'list-slots', ...request, from });
+    const { entries, next } = await this.world.settle(listing);
+    equal(next, undefined);
+    return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
+  }
+
+  get moved(): { sent: number; fetched: number } {
+    const { keysSent, keysFetched } = this.one.comparison.counters;
+    return { sent: keysSent, fetched: keysFetched };
+  }
+}
+
+function damage(engine: Engine, damaged: Slot): void {
+  const scan = engine.scan.bind(engine);
+  engine.scan = async (range, limits) => {
+    if (range.fromSlot <= damaged && range.toSlot >= damaged) throw corruption('a table', 'rot');
+    return scan(range, limits);
+  };
+}
+
+/** Keys in separate slots or with one hash tag, and how many writes each side knows of them. */
+const names = fc.oneof(
+  fc.nat(40).map((n) => `key-${n}`),
+  fc.nat(40).map((n) => `{tag}-${n}`),
+);
+const knowledge = fc.record({ one: fc.nat(2), two: fc.nat(2), isForked: fc.boolean() });
+const scenes = fc.dictionary(names, knowledge, { maxKeys: 40 });
+
+test('exactly the keys that differ are transferred, and then both sides are equal', async () => {
+  const check = fc.asyncProperty(scenes, async (scene) => {
+    const pair = await Pair.open();
+    const expected = { sent: 0, fetched: 0 };
+    for (const [name, { one, two, isForked }] of Object.entries(scene)) {
+      if (one > 0) await pair.put(pair.one, name, one);
+      if (two > 0) await pair.put(pair.two, name, two, isForked ? 8 : 9);
+      const isApart = isForked && one > 0 && two > 0;
+      if (isApart || one > two) expected.sent += 1;
+      if (isApart || two > one) expected.fetched += 1;
+    }
+    await pair.compare();
+    deepEqual(pair.moved, expected);
+    deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
+    const { result, traffic } = await pair.compare();
+    deepEqual([result.differing, result.outOfSync.size, traffic.messages], [0, 0, 2]);
+  });
+  await fc.assert(check, { numRuns: 25 });
+});
+
+test('in a slot with many keys, a single difference is found through its bucket', async () => {
+  const pair = await Pair.open();
+  for (let n = 0; n < 1_000; n++) {
+    for (const side of [pair.one, pair.two]) await pair.put(side, `{tag}-${n}`);
+  }
+  await pair.put(pair.two, '{tag}-500', 2);
+  const { result, traffic } = await pair.compare();
+  equal(result.differing, 1);
+  deepEqual(pair.moved, { sent: 0, fetched: 1 });
+  // The fingerprints of one key in 32, with 3 bytes each, and 256 bytes of bucket digests.
+  ok(traffic.bytesOf('compare-buckets', 'compare-keys') < 256 + 200 + 4 * 50);
+});
+
+test('a large slot that one side lacks is compared in several messages', async () => {
+  const pair = await Pair.open();
+  for (let n = 0; n < 5_000; n++) await pair.put(pair.two, `{tag}-${n}`);
+  const { result } = await pair.compare();
+  deepEqual([result.differing, result.lacking.size], [1, 0]);
+  deepEqual(pair.moved, { sent: 0, fetched: 5_000 });
+  deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
+});
+
+test('a slot that only this side has is sent completely', async () => {
+  const pair = await Pair.open();
+  for (let n = 0; n < 5_000; n++) await pair.put(pair.one, `{tag}-${n}`);
+  await pair.compare();
+  deepEqual(pair.moved, { sent: 5_000, fetched: 0 });
+  deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
+});
+
+test('a slot that only the other side is rebuilding is left to it', async () => {
+  const pair = await Pair.open();
+  const { one, two, world } = pair;
+  for (let n = 0; n < 100; n++) await pair.put(one, `key-${n}`);
+  await world.settle(two.context.rebuild.load());
+  const { result } = await pair.compare();
+  deepEqual(pair.moved, { sent: 0, fetched: 0 });
+  deepEqual([result.differing, result.outOfSync.size], [100, 100]);
+  await world.settle(one.context.rebuild.load());
+  await pair.compare();
+  deepEqual(pair.moved, { sent: 100, fetched: 0 });
+});
+
+test('ten differences cost a few kilobytes, and concurrent writes are kept', async () => {
+  const pair = await Pair.open();
+  for (let n = 0; n < 2_000; n++) {
+    for (const side of [pair.one, pair.two]) await pair.put(side, `key-${n}`);
+  }
+  for (let n = 0; n < 10; n++) await pair.put(n < 5 ? pair.one : pair.two, `key-${n * 200}`, 2);
+  const { traffic } = await pair.compare();
+  deepEqual(pair.moved, { sent: 5, fetched: 5 });
+  ok(traffic.bytesOf('compare-digests') < 3_500, `${traffic.bytesOf('compare-digests')}`);
+  const writing = pair.write(Array.from({ length: 60 }, (_, n) => `key-${n * 7}`));
+  await pair.compare();
+  await pair.world.settle(writing);
+  await pair.compare();
+  deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
+});
+
+test('a slot that the other side cannot read does not stop the repair of the others', async () => {
+  const names = Array.from({ length: 40 }, (_, n) => `key-${n}`);
+  const damaged = slotOf(Buffer.from('key-20'));
+  const pair = await Pair.open(damaged);
+  for (const name of names) await pair.put(pair.one, name);
+  const { result, traffic } = await pair.compare(false);
+  deepEqual(pair.moved, { sent: names.length - 1, fetched: 0 });
+  deepEqual([[...result.lacking], [...result.outOfSync]], [[damaged], [damaged]]);
+  // Five questions find the forty slots, which form three groups. A group with a damaged slot takes
+  // three requests.
+  ok(traffic.messages <= 2 * (5 + 5 + names.length), `${traffic.messages} messages`);
+});
+
+test('an old copy is given up for a deletion that the other side has purged', async () => {
+  const pair = await Pair.open();
+  const { one, two, world } = pair;
+  await pair.put(one, 'key');
+  const at = { keyspace: KEYSPACE.number, slot: slotOf(Buffer.from('key')) };
+  const purged = [{ actor: actorOf(9, 1), counter: 2 }];
+  await world.settle(two.context.watermarks.raise(at.keyspace, [{ ...at, watermark: purged }], 1));
+  const { result } = await pair.compare();
+  equal(result.lacking.size, 0);
+  equal(one.engine.countOf(KEYSPACE.number, at.slot), 0);
+});

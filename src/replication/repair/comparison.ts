@@ -1,0 +1,450 @@
+// One comparison of this node with another member, for a range of slots of one keyspace. Both sides
+// descend a hash tree to find the slots whose digests differ, then `SlotRepair` exchanges the
+// objects that differ. If all shared slots are equal, this costs one message of 300 bytes and an
+// answer of a few bytes.
+//
+// A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
+// and only slots that differ both times are repaired. A slot that is written all the time always
+// differs, so the keys in flight are first taken out of its digests (snapshot-comparison.ts).
+//
+// Digests can differ permanently although no key does, because the two sides pruned their contexts
+// at different places. Such a pair of digests is remembered, and the slot is skipped until one of
+// the two changes.
+
+import { assert } from '../../base/assert.ts';
+import { fanOut } from '../../base/fan-out.ts';
+import type { Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
+import { answerOf } from '../../protocol/cluster-view.ts';
+import {
+  DIGEST_BYTES,
+  differingPlaces,
+  firstChildOf,
+  isLeaf,
+  leafOf,
+  type NodeDigests,
+  ROOT,
+  slotOfLeaf,
+  type TreeNode,
+} from '../../protocol/hash-tree.ts';
+import { isPlainDatabase } from '../../protocol/keyspace.ts';
+import type {
+  BucketsRequest,
+  CompareRequest,
+  KeysRequest,
+  Reply,
+} from '../../protocol/messages.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { DigestSnapshots } from './digest-snapshots.ts';
+import { HandOver } from './hand-over.ts';
+import { answerToKeys, bucketDigests } from './key-fingerprints.ts';
+import { PacedWindow } from './paced-window.ts';
+import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
+import {
+  type ExchangeCounters,
+  type Exchanged,
+  SLOTS_TOGETHER,
+  SlotRepair,
+} from './slot-repair.ts';
+import { LARGE_SLOT_KEYS, SnapshotComparison } from './snapshot-comparison.ts';
+
+export interface ComparisonCounters extends ExchangeCounters {
+  readonly exchanges: number;
+  readonly slotsRepaired: number;
+}
+
+/** What to compare: the slots of this range that both nodes replicate. */
+export interface Compared extends ComparedSlots {
+  /** Reports progress: called whenever some slots are finished. */
+  readonly onSlots?: (done: SlotsDone) => void;
+}
+
+export interface SlotsDone {
+  readonly slots: number;
+  /**
+   * Number of keys that differed, and size of the objects exchanged for them in both directions.
+   */
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+export interface ComparisonResult {
+  /** Number of slots in which at least one key differed. */
+  readonly differing: number;
+  /** Slots for which the other side may hold data that this node lacks. */
+  readonly lacking: ReadonlySet<Slot>;
+  /** Slots in which the two copies may still differ. */
+  readonly outOfSync: ReadonlySet<Slot>;
+  /** Whether the other side answered every question. */
+  readonly isComplete: boolean;
+}
+
+/** With the number of slots that were in sync with the member for the first time in a rebuild. */
+export interface NotedResult extends ComparisonResult {
+  readonly recovered: number;
+}
+
+/** Pause between the two comparisons: a write in flight reaches all replicas in this time. */
+const CONFIRM_MS = 500;
+
+/**
+ * Groups of slots that are repaired concurrently, because each waits for several answers. A
+ * `PacedWindow` bounds the number of keys in flight.
+ */
+const GROUPS_AT_ONCE = 4;
+
+/**
+ * The slots that one question is about. If all of them differ, each side works on it for a
+ * millisecond or two, and requests wait meanwhile.
+ */
+const SLOTS_ASKED_MAX = 1_024;
+
+/** The slots that differ, each with its two digests in the form `ours theirs`. */
+type Differing = ReadonlyMap<Slot, string>;
+
+const NO_SLOTS: ReadonlySet<Slot> = new Set();
+const NO_OUTCOMES: ReadonlyMap<Slot, Exchanged> = new Map();
+const IN_SYNC: ComparisonResult = {
+  differing: 0,
+  lacking: NO_SLOTS,
+  outOfSync: NO_SLOTS,
+  isComplete: true,
+};
+/**
+ * The other side is of a release that does not have this Redis database. So it has no data in it,
+ * and a rebuild must not wait for it.
+ */
+const NOT_THERE: ComparisonResult = { ...IN_SYNC, isComplete: false };
+
+export class Comparison {
+  readonly sharing: SlotSharing;
+  readonly syncTimes: SyncTimes;
+  readonly handOver: HandOver;
+  readonly snapshots: DigestSnapshots;
+  readonly #context: ReplicationContext;
+  readonly #window = new PacedWindow();
+  readonly #repair: SlotRepair;
+  /** Pairs of digests that differ although no key does; by member, keyspace and slot. */
+  readonly #ignoredDigests = new Map<string, string>();
+  #exchanges = 0;
+  #slotsRepaired = 0;
+  #isClosed = false;
+
+  constructor(context: ReplicationContext) {
+    this.#context = context;
+    this.sharing = new SlotSharing(context.view);
+    this.syncTimes = new SyncTimes(context.view, this.sharing);
+    this.#repair = new SlotRepair(context, this.#window);
+    this.handOver = new HandOver(context);
+    this.snapshots = new DigestSnapshots(context);
+    context.replica.onWidened = (at) => this.snapshots.noteWidened(at);
+  }
+
+  get counters(): ComparisonCounters {
+    const [exchanges, slotsRepaired] = [this.#exchanges, this.#slotsRepaired];
+    return { ...this.#repair.counters, exchanges, slotsRepaired };
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** Call this when the topology has changed. */
+  follow(): void {
+    this.syncTimes.forget();
+    this.#ignoredDigests.clear();
+    this.handOver.follow();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#window.close();
+    this.snapshots.close();
+  }
+
+  /** Answers the digest request of another member that compares itself with this node. */
+  digestsFor({ keyspace, from, nodes }: CompareRequest): Reply {
+    const { engine, view } = this.#context;
+    const member = view.memberNumbered(from);
+    assert(member !== undefined, 'frames are accepted from members only');
+    const shared = this.sharing.with(member, view.keyspace(keyspace));
+    shared.refresh(engine);
+    return { kind: 'digests', nodes: answerTo(shared, nodes) };
+  }
+
+  /** Tells which buckets of a slot differ. Rejects if the local disk fails. */
+  async bucketsFor({ keyspace, slot, buckets }: BucketsRequest): Promise<Reply> {
+    const { engine, digestSeed } = this.#context;
+    const ours = await bucketDigests(engine, digestSeed, keyspace, slot);
+    let differing = 0;
+    for (const bucket of differingPlaces(ours, buckets)) differing |= 1 << bucket;
+    return { kind: 'buckets', differing: differing >>> 0 };
+  }
+
+  /** Lists the keys that differ in some hash ranges. Rejects if the local disk fails. */
+  keysFor(request: KeysRequest): Promise<Reply> {
+    return answerToKeys(this.#context, request);
+  }
+
+  /**
+   * Compares and repairs, and records which slots are in sync. The result is undefined if the other
+   * side did not answer, or if this comparison was closed. Rejects if the local disk fails.
+   */
+  async run(compared: Compared): Promise<NotedResult | undefined> {
+    const { clock, rebuild, view } = this.#context;
+    const { member, keyspace, fromSlot, toSlot } = compared;
+    const { epoch } = view;
+    const watermarks = await this.handOver.begin(compared);
+    const [begunMs, fromMs] = [clock.wallMs(), clock.monotonicMs()];
+    const result = await this.#compare(compared);
+    if (!(await this.#takeTerms(compared))) return undefined;
+    // Which slots were compared depends on the topology.
+    if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
+    if (watermarks !== undefined) await this.handOver.end(compared, watermarks, result.lacking);
+    const inSync = { except: result.lacking, fromMs, fromSlot, toSlot };
+    const recovered = rebuild.noteInSync(keyspace, member, inSync);
+    if (result !== NOT_THERE) this.syncTimes.note(compared, result.outOfSync, begunMs);
+    return { ...result, recovered };
+  }
+
+  /**
+   * Before this node votes in slots that are being rebuilt, it takes over which terms the others
+   * have promised there: whoever asked for a term that this node has forgotten had promised it too.
+   */
+  async #takeTerms({ keyspace, member }: Compared): Promise<boolean> {
+    const { peers, rebuild, requestMs, terms } = this.#context;
+    const { isLinearizable, number } = keyspace;
+    if (!isLinearizable || !rebuild.needsMemberIn(keyspace, member)) return true;
+    const slots = rebuild.slotsIn(number).toBits();
+    const request = { kind: 'read-terms', keyspace: number, slots } as const;
+    const answer = await answerOf(peers, member, request, requestMs);
+    if (answer.kind !== 'promises') return false;
+    const taken = answer.terms.map(({ slot, term }) => {
+      return terms.promise({ keyspace: number, slot }, term);
+    });
+    await Promise.all(taken);
+    return true;
+  }
+
+  async #compare(compared: Compared): Promise<ComparisonResult | undefined> {
+    const { clock } = this.#context;
+    const { member, keyspace, fromSlot, toSlot, onSlots } = compared;
+    this.#exchanges += 1;
+    const first = await this.#differing(compared, [ROOT]);
+    if (first === 'not-there') return NOT_THERE;
+    if (first === undefined) return undefined;
+    const slots = this.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
+    onSlots?.({ slots: slots - first.size, keys: 0, bytes: 0 });
+    if (first.size === 0) return IN_SYNC;
+    await new Promise<void>((resolve) => clock.after(CONFIRM_MS, resolve));
+    const second = await this.#differing(compared, [...first.keys()].map(leafOf));
+    if (second === undefined || second === 'not-there' || this.#isClosed) return undefined;
+    const twice = [...second].filter(([slot, digests]) => {
+      return this.#ignoredDigests.get(nameOf(compared, slot)) !== digests;
+    });
+    onSlots?.({ slots: first.size - twice.length, keys: 0, bytes: 0 });
+    const left = await this.#slotsLeftTo(compared, twice);
+    const here = twice.filter(([slot]) => !left.has(slot));
+    const agreed = await this.#agreedDespiteWrites(compared, here, first);
+    if (agreed.size > 0) onSlots?.({ slots: agreed.size, keys: 0, bytes: 0 });
+    const rest = here.filter(([slot]) => !agreed.has(slot));
+    return await this.#repairAll(compared, rest, left);
+  }
+
+  /**
+   * The slots that differ only by writes in flight. It examines the slots that were written since
+   * the `first` comparison, and the slots that are too large to be read without need.
+   */
+  async #agreedDespiteWrites(
+    { keyspace, member }: Compared,
+    differing: readonly [Slot, string][],
+    first: Differing,
+  ): Promise<ReadonlySet<Slot>> {
+    const context = this.#context;
+    const agreed = new Set<Slot>();
+    if (context.peers.supports(member, 'group-purge') !== true) return agreed;
+    const slots = differing.flatMap(([slot, digests]) => {
+      const isLarge = context.engine.countOf(keyspace.number, slot) > LARGE_SLOT_KEYS;
+      return isLarge || first.get(slot) !== digests ? [slot] : [];
+    });
+    const dependencies = { context, snapshots: this.snapshots, repair: this.#repair };
+    for (const some of groupsOf(slots, SLOTS_ASKED_MAX)) {
+      if (this.#isClosed) break;
+      const comparison = new SnapshotComparison(dependencies, keyspace, [member]);
+      for (const slot of await comparison.run(some)) agreed.add(slot);
+    }
+    return agreed;
+  }
+
+  /**
+   * The slots that the member is rebuilding and this node is not. The member copies them as a whole
+   * (slot-copier.ts) and then compares them by itself. Sent key by key from here, they would cost
+   * both nodes several times as much.
+   */
+  async #slotsLeftTo(
+    { keyspace: { number: keyspace }, member }: Compared,
+    differing: readonly [Slot, string][],
+  ): Promise<ReadonlySet<Slot>> {
+    const { peers, rebuild, requestMs } = this.#context;
+    const slots = differing.map(([slot]) => slot);
+    const complete = SlotSet.of(slots).without(rebuild.slotsIn(keyspace));
+    // A node of an earlier release copies nothing as a whole.
+    if (complete.size === 0 || peers.supports(member, 'decrees') !== true) return NO_SLOTS;
+    const request = { kind: 'read-watermarks', keyspace, slots: complete.toBits() } as const;
+    const answer = await answerOf(peers, member, request, requestMs);
+    return answer.kind === 'watermarks' ? new Set(answer.rebuilding) : NO_SLOTS;
+  }
+
+  /** `left`: slots that differ as well, and are not repaired here. */
+  async #repairAll(
+    compared: Compared,
+    slots: readonly [Slot, string][],
+    left: ReadonlySet<Slot>,
+  ): Promise<ComparisonResult> {
+    const lacking = new Set(left);
+    const outOfSync = new Set(left);
+    let differing = left.size;
+    let isComplete = true;
+    await fanOut(groupsOf(slots, SLOTS_TOGETHER), GROUPS_AT_ONCE, async (group) => {
+      const outcomes = await this.#repairGroup(compared, group);
+      for (const [slot] of group) {
+        const exchanged = outcomes.get(slot);
+        if (exchanged?.keys !== 0) differing += 1;
+        if (exchanged?.hasAll !== true) lacking.add(slot);
+        if (exchanged?.isInSync !== true) outOfSync.add(slot);
+        if (exchanged === undefined) isComplete = false;
+        else compared.onSlots?.({ slots: 1, keys: exchanged.keys, bytes: exchanged.bytes });
+      }
+    });
+    return { differing, lacking, outOfSync, isComplete };
+  }
+
+  /**
+   * Omits slots that could not be compared completely. The result is empty once this comparison is
+   * closed.
+   */
+  async #repairGroup(
+    compared: Compared,
+    group: readonly [Slot, string][],
+  ): Promise<ReadonlyMap<Slot, Exchanged>> {
+    if (this.#isClosed) return NO_OUTCOMES;
+    const slots = group.map(([slot]) => slot);
+    const outcomes = await this.#repair.run(compared.member, compared.keyspace, slots);
+    for (const [slot, digests] of group) {
+      const repaired = outcomes.get(slot);
+      if (repaired?.keys === 0) this.#ignoredDigests.set(nameOf(compared, slot), digests);
+      else if (repaired !== undefined) this.#slotsRepaired += 1;
+    }
+    return this.#isClosed ? NO_OUTCOMES : outcomes;
+  }
+
+  /**
+   * The slots below these tree nodes whose digests differ; undefined if the other side did not
+   * answer, `not-there` if it does not have this database.
+   */
+  async #differing(
+    compared: Compared,
+    nodes: readonly TreeNode[],
+  ): Promise<Differing | 'not-there' | undefined> {
+    const { engine, peers, view, requestMs } = this.#context;
+    const { member, keyspace, fromSlot, toSlot } = compared;
+    const shared = this.sharing.with(member, keyspace);
+    const from = view.nodeNumber(view.self);
+    const asked = { kind: 'compare-digests', keyspace: keyspace.number, from } as const;
+    const all = new Map<Slot, string>();
+    let told = nodes;
+    for (let turn = 0; turn < TURNS_MAX && told.length > 0; turn++) {
+      const below: TreeNode[] = [];
+      for (const some of questionsAbout(told)) {
+        shared.refresh(engine);
+        const request = { ...asked, nodes: some.map((node) => shared.digestsOf(node)) };
+        const answer = await answerOf(peers, member, request, requestMs);
+        const isUnknown = answer.kind === 'refused' && answer.code === 'NO_SUCH_KEYSPACE';
+        if (isUnknown && isPlainDatabase(keyspace)) return 'not-there';
+        if (answer.kind !== 'digests') return undefined;
+        shared.refresh(engine);
+        const { next, differing } = treeDiffOf(shared, answer.nodes);
+        for (const [slot, digests] of differing) {
+          if (slot >= fromSlot && slot <= toSlot) all.set(slot, digests);
+        }
+        below.push(...next);
+      }
+      told = below;
+    }
+    return told.length === 0 ? all : undefined;
+  }
+}
+
+/** Splits nodes of one level, which are leaves or stand over 64 slots, if they are many. */
+function questionsAbout(nodes: readonly TreeNode[]): TreeNode[][] {
+  return groupsOf(nodes, isLeaf(nodes[0] as TreeNode) ? SLOTS_ASKED_MAX : SLOTS_ASKED_MAX / 64);
+}
+
+function groupsOf<T>(items: readonly T[], size: number): T[][] {
+  const groups: T[][] = [];
+  for (let at = 0; at < items.length; at += size) groups.push(items.slice(at, at + size));
+  return groups;
+}
+
+function nameOf({ member, keyspace }: Compared, slot: Slot): string {
+  return `${member} ${keyspace.number} ${slot}`;
+}
+
+// The tree exchange. The requester sends its digests of some tree nodes, and the responder returns
+// its own digests of those children that differ. The requester then continues with what differs in
+// that answer, so each round trip descends two levels.
+//
+// Neither side keeps state between the messages, so the data may change meanwhile. A difference
+// that exists throughout the exchange is found; one that a write in flight causes may be missed.
+
+export interface HashTree {
+  digestsOf(node: TreeNode): NodeDigests;
+}
+
+/** What the requester concludes from an answer. */
+export interface TreeDiff {
+  /** Tree nodes whose digests are to be sent in the next round trip; empty at the end. */
+  readonly next: TreeNode[];
+  /** The slots that differ, each with its two digests in hexadecimal: `ours theirs`. */
+  readonly differing: Map<Slot, string>;
+}
+
+/** Round trips from the root to the leaves. */
+export const TURNS_MAX = 2;
+
+/** The responder's digests of all children that differ from those of the requester. */
+export function answerTo(tree: HashTree, told: readonly NodeDigests[]): NodeDigests[] {
+  const answer: NodeDigests[] = [];
+  for (const { node, digests } of told) {
+    const ours = tree.digestsOf(node).digests;
+    for (const place of differingPlaces(ours, digests)) {
+      answer.push(tree.digestsOf(nodeAt(node, place)));
+    }
+  }
+  return answer;
+}
+
+/** What differs between the responder's answer and the requester's own tree. */
+export function treeDiffOf(tree: HashTree, answer: readonly NodeDigests[]): TreeDiff {
+  const next: TreeNode[] = [];
+  const differing = new Map<Slot, string>();
+  for (const { node, digests } of answer) {
+    const ours = tree.digestsOf(node).digests;
+    for (const place of differingPlaces(ours, digests)) {
+      const each = nodeAt(node, place);
+      if (isLeaf(each)) differing.set(slotOfLeaf(each), bothAt(place, ours, digests));
+      else next.push(each);
+    }
+  }
+  return { next, differing };
+}
+
+/** The tree node whose digest is at index `place` in the digests sent for `node`. */
+function nodeAt(node: TreeNode, place: number): TreeNode {
+  return isLeaf(node) ? node : firstChildOf(node) + place;
+}
+
+function bothAt(place: number, ours: Buffer, theirs: Buffer): string {
+  const [from, end] = [place * DIGEST_BYTES, (place + 1) * DIGEST_BYTES];
+  return `${ours.toString('hex', from, end)} ${theirs.toString('hex', from, end)}`;
+}

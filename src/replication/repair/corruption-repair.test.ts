@@ -1,0 +1,133 @@
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
+import { actorOf } from '../../causality/dot.ts';
+import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { Engine, Entry } from '../../storage/engine.ts';
+import { openEngine } from '../../storage/open-engine.ts';
+import { OWNER, put, TestServer } from '../../storage/test-engine.ts';
+import { TermBook } from '../replica/term-store.ts';
+import { testContext } from '../replica/test-context.ts';
+import type { RoundMember } from '../tombstone-gc/round-member.ts';
+import { loadPurgeState } from '../tombstone-gc/tombstone-collector.ts';
+import { DamageHealer, dropSlots } from './corruption-repair.ts';
+
+const AT = { keyspace: 0 as KeyspaceNumber, slot: 5 as Slot };
+
+const SMALL = { memtableBytesMax: 600 };
+
+/** The node's own records on the disk. */
+async function recordsOf(engine: Engine): Promise<readonly Entry[]> {
+  const limits = { entriesMax: 100, bytesMax: 1e6 };
+  return (await engine.scan({ keyspace: PURGE_KEYSPACE, ...ALL_SLOTS }, limits)).entries;
+}
+
+/** A directory with the promise of a term in a table, and the record of it. */
+async function withPromise(): Promise<{ server: TestServer; record: Entry; tables: string[] }> {
+  const server = new TestServer();
+  const engine = await server.restart(SMALL);
+  await server.settle(Promise.resolve(new TermBook(engine).promise(AT, 9)));
+  for (let n = 0; n < 10; n++) {
+    await server.settle(engine.write([put(`k${n}`, 'v'.repeat(80))]).durable);
+  }
+  await server.world.runFor(5_000);
+  const [record] = await server.settle(recordsOf(engine));
+  server.machine.crash();
+  const names = server.machine.directory.names();
+  const tables = names.filter((name) => name.endsWith('.kvtable'));
+  return { server, record: record as Entry, tables };
+}
+
+test('a node whose disk is nearly full keeps its promises when it heals their table', async () => {
+  const { server, record, tables } = await withPromise();
+  const { directory } = server.machine;
+  for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
+  // So large a reserve leaves no space but for what frees some.
+  const host = server.machine.boot();
+  const reserve = { kind: 'bytes', bytes: 1e15 } as const;
+  const engine = await server.settle(openEngine(host, OWNER, { ...SMALL, reserve }));
+  ok(engine.damagedSlots(PURGE_KEYSPACE).has(AT.slot));
+  const terms = new TermBook(engine);
+  terms.load(record);
+  const none = { records: () => [] };
+  const context = testContext({
+    ...{ clock: host.clock, engine, keyspaces: [], terms, view: {} },
+    ...{ watermarks: none, dead: none, rebuild: none },
+    hints: { pending: new Map(), forget: () => undefined },
+  });
+  const healer = new DamageHealer(context, {} as RoundMember);
+  healer.start();
+  await server.world.runUntil(() => engine.damagedSlots(PURGE_KEYSPACE).size === 0);
+  await server.world.runFor(5_000);
+  healer.close();
+  const [healed] = await server.settle(recordsOf(await server.restart(SMALL)));
+  deepEqual([healed?.slot, healed?.value], [AT.slot, record.value]);
+});
+
+test('a start finds out which promises it cannot read, before the damage is listed', async () => {
+  const { server, tables } = await withPromise();
+  for (const name of tables) server.machine.directory.rot(name, 30);
+  const engine = await server.restart(SMALL);
+  const context = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+  const { terms, unreadable } = await server.settle(loadPurgeState(context));
+  equal(engine.damagedSlots(PURGE_KEYSPACE).size, 0);
+  equal(terms.promised(AT), 0);
+  deepEqual([...unreadable], [AT.slot]);
+});
+
+test('a dropped slot loses its watermark, also one that only a later start can read', async () => {
+  const server = new TestServer();
+  const start = async () => {
+    const engine = await server.restart(SMALL);
+    const context = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+    return { engine, ...(await server.settle(loadPurgeState(context))) };
+  };
+  const first = await start();
+  await server.settle(
+    first.watermarks.raise(
+      AT.keyspace,
+      [{ ...AT, watermark: [{ actor: actorOf(1, 1), counter: 7 }] }],
+      0,
+    ),
+  );
+  for (let n = 0; n < 10; n++) {
+    await server.settle(first.engine.write([put(`k${n}`, 'v'.repeat(80))]).durable);
+  }
+  await server.world.runFor(5_000);
+  server.machine.crash();
+  const { directory } = server.machine;
+  const tables = directory.names().filter((name) => name.endsWith('.kvtable'));
+  const flip = () => {
+    for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
+  };
+  flip();
+  const { engine, unreadable, watermarks } = await start();
+  ok(unreadable.has(AT.slot));
+  watermarks.lower(AT);
+  await server.settle(Promise.resolve(engine.whenDurable(engine.lastSequence())));
+  server.machine.crash();
+  flip();
+  const last = await start();
+  deepEqual([last.unreadable.size, last.watermarks.watermarkOf(AT)], [0, []]);
+});
+
+for (const [hasKey, how, isKept] of [
+  [false, 'drop', true],
+  [true, 'drop', false],
+  [false, 'giveUp', false],
+] as const) {
+  const slot = hasKey ? 'a slot with a key' : 'an empty slot';
+  test(`${how}: ${slot} ${isKept ? 'keeps' : 'loses'} its watermark`, async () => {
+    const server = new TestServer();
+    const engine = await server.restart(SMALL);
+    const base = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+    const { dead, watermarks } = await server.settle(loadPurgeState(base));
+    const watermark = [{ actor: actorOf(1, 1), counter: 7 }];
+    await server.settle(watermarks.raise(AT.keyspace, [{ ...AT, watermark }], 0));
+    if (hasKey) engine.write([{ ...put('k', 'v'), ...AT, digest: { high: 1, low: 2 } }]);
+    const context = testContext({ dead, engine, watermarks, expiring: { recount: () => {} } });
+    const rounds = { leave: () => {} } as unknown as RoundMember;
+    dropSlots(context, rounds, DEFAULT_KEYSPACE, [AT.slot], how);
+    deepEqual(watermarks.watermarkOf(AT), isKept ? watermark : []);
+  });
+}

@@ -1,0 +1,370 @@
+// Repairs corruption on the disk of this node: a slot with unreadable data is dropped and rebuilt
+// from the other replicas. Always the whole slot, because it is unknown which keys the unreadable
+// part held, and because the digest of the slot still includes them.
+//
+// A slot is dropped only if no readable data is lost by that. Either of these must hold:
+//
+//   1. Another primary can list exactly what was ever written to this copy. Its digest proves that,
+//      because damage does not change the digest that this node keeps in memory.
+//   2. All other primaries that answer reads can list the slot, none of them is rebuilding it, and
+//      they have received everything that is readable here. This covers slots whose digests never
+//      match: the others have newer versions, or this node holds hinted copies only. Of an
+//      acknowledged write that is unreadable here, another of the W copies exists elsewhere. Who is
+//      to answer reads only after a move does not matter: it waits for this copy itself.
+//
+// In both cases this node first takes a new actor, because the slot it is about to forget contains
+// writes of the present one (own-actor.ts). Then, in one turn of the event loop:
+//
+//   - the purge watermark of the slot is withdrawn, since it covers data that is about to go, and
+//     purge rounds on the slot fail
+//   - the slot is durably marked as rebuilding, so this copy has no vote until it has been in sync
+//     with all other replicas (rebuild-state.ts)
+//   - the slot is dropped; the damaged file is deleted with the last slot that it contains
+//
+// Anti-entropy then fetches the data. The node's own records (hints, watermarks) need no replica:
+// they are written again from memory.
+
+import { ByteReader } from '../../base/bytes.ts';
+import { KvorumError, messageOf } from '../../base/errors.ts';
+import { fanOut } from '../../base/fan-out.ts';
+import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
+import type { Timer } from '../../host/host.ts';
+import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import { answerOf } from '../../protocol/cluster-view.ts';
+import { digestOf } from '../../protocol/hash-tree.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { SlotsRequest } from '../../protocol/messages.ts';
+import type { KeyPosition } from '../../protocol/request.ts';
+import type { Engine } from '../../storage/engine.ts';
+import type { Digest } from '../../storage/engine-key.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { HINTS_KEYSPACE } from '../replica/hint-store.ts';
+import { readableIn } from '../replica/readable-entries.ts';
+import type { RoundMember } from '../tombstone-gc/round-member.ts';
+
+/** Interval between checks for damage. */
+const LOOK_MS = 1_000;
+/** Slots checked concurrently: for each, another node reads its copy. */
+const SLOTS_AT_ONCE = 8;
+/** Slots dropped together, so that one record marks them all as rebuilding. */
+const SLOTS_AT_A_TIME = 256;
+/** Digest of a slot without data. */
+const EMPTY: Digest = { high: 0, low: 0 };
+const NO_FILES: ReadonlySet<string> = new Set();
+
+export class DamageHealer {
+  /** Number of slots dropped in order to be rebuilt. */
+  readonly counters = { slotsDropped: 0 };
+  readonly #context: ReplicationContext;
+  readonly #rounds: RoundMember;
+  /**
+   * For each dropped slot, the files that were damaged at that time. New data of the slot is never
+   * written to these files, but a table with new data may still refer to them because of another
+   * slot. Without this record such a slot would be dropped again and again.
+   */
+  readonly #dropped = new Map<string, ReadonlySet<string>>();
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(context: ReplicationContext, rounds: RoundMember) {
+    this.#context = context;
+    this.#rounds = rounds;
+  }
+
+  start(): void {
+    this.#timer = this.#context.clock.about(LOOK_MS, () => this.#run());
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  async #run(): Promise<void> {
+    if (this.#context.engine.condition().isDamaged) await this.#heal();
+    else this.#dropped.clear();
+    if (!this.#isClosed) this.start();
+  }
+
+  async #heal(): Promise<void> {
+    try {
+      let isHealed = true;
+      for (const keyspace of this.#context.keyspaces) {
+        if (!(await this.#healIn(keyspace))) isHealed = false;
+      }
+      if (isHealed && !this.#isClosed) this.#healOwnRecords();
+      if (isHealed && !this.#isClosed) await this.#healHints();
+    } catch (error) {
+      // The disk also refuses writes then, and the writers report that.
+      if (!(error instanceof KvorumError)) throw error;
+      this.#context.log.warn('damage not healed', { why: messageOf(error) });
+    }
+  }
+
+  /** Returns whether the keyspace contains no damage any more. */
+  async #healIn(keyspace: Keyspace): Promise<boolean> {
+    const { actor, engine, log } = this.#context;
+    const files = new Set(engine.stats().damaged.map(({ file }) => file));
+    if (this.#unneededSlots(keyspace, files).length > 0) {
+      await actor.renewed();
+      const unneeded = this.#unneededSlots(keyspace, files);
+      dropSlots(this.#context, this.#rounds, keyspace, unneeded);
+      this.#noteDropped(keyspace, unneeded, files);
+    }
+    const damaged = this.#damagedSlots(keyspace, files);
+    const dropped = await this.#dropRestorable(keyspace, damaged, files);
+    if (dropped > 0) log.info('damaged slots dropped', { keyspace: keyspace.name, dropped });
+    return damaged.length === dropped;
+  }
+
+  /** The slots with damage, except those dropped since the present files were damaged. */
+  #damagedSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
+    return [...this.#context.engine.damagedSlots(keyspace.number)].filter((slot) => {
+      return !this.#dropped.get(nameOf(keyspace, slot))?.isSupersetOf(files);
+    });
+  }
+
+  #noteDropped(keyspace: Keyspace, slots: readonly Slot[], files: ReadonlySet<string>): void {
+    for (const slot of slots) this.#dropped.set(nameOf(keyspace, slot), files);
+  }
+
+  /** Drops those of the slots that the other replicas can restore. Returns their number. */
+  async #dropRestorable(
+    keyspace: Keyspace,
+    all: readonly Slot[],
+    files: ReadonlySet<string>,
+  ): Promise<number> {
+    let dropped = 0;
+    for (let i = 0; i < all.length && !this.#isClosed; i += SLOTS_AT_A_TIME) {
+      const some = all.slice(i, i + SLOTS_AT_A_TIME);
+      const restorable = await fanOut(some, SLOTS_AT_ONCE, (slot) => {
+        return this.#restorableDigest({ keyspace: keyspace.number, slot });
+      });
+      if (restorable.every((digest) => digest === undefined)) continue;
+      await this.#context.actor.renewed();
+      const slots = some.filter((slot, place) =>
+        this.#isUnchanged(keyspace, slot, restorable[place]),
+      );
+      this.#dropToRebuild(keyspace, slots);
+      this.#noteDropped(keyspace, slots, files);
+      dropped += slots.length;
+    }
+    return dropped;
+  }
+
+  /** Damaged slots that are empty, or that this node neither replicates nor keeps for hints. */
+  #unneededSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
+    const { hints, replica, view } = this.#context;
+    const inTurn = replica.slotsInTurn(keyspace.number);
+    return this.#damagedSlots(keyspace, files).filter((slot) => {
+      if (inTurn.has(slot)) return false;
+      if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY)) return true;
+      return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
+    });
+  }
+
+  /** The digest of this node's copy if the other replicas can restore it, otherwise undefined. */
+  async #restorableDigest(at: SlotAt): Promise<Digest | undefined> {
+    const { view } = this.#context;
+    const keyspace = view.keyspace(at.keyspace);
+    const holders = view.holders(keyspace, at.slot);
+    const others = holders.filter((member) => member !== view.self);
+    const readers = view.primaries(keyspace, at.slot).filter((member) => member !== view.self);
+    const isOwner = others.length < holders.length;
+    const before = this.#digestOf(at);
+    const copies: SlotCopy[] = [];
+    for (const member of others) {
+      if (!view.isAlive(member) || this.#isClosed) continue;
+      const copy = await slotCopyAt(this.#context, member, at);
+      if (copy === undefined) continue;
+      if (isOwner && isSame(copy.digest, this.#digestOf(at))) return copy.digest;
+      if (!copy.isRebuilding) copies.push(copy);
+    }
+    const needed = readers.length > 0 ? readers : others;
+    const areThere = needed.every((each) => copies.some(({ member }) => member === each));
+    if (copies.length === 0 || !areThere) return undefined;
+    return (await bringReadable(this.#context, at, copies)) ? before : undefined;
+  }
+
+  /**
+   * Whether the copy still has the digest that was checked, and no write to the slot is running.
+   */
+  #isUnchanged({ number: keyspace }: Keyspace, slot: Slot, copy: Digest | undefined): boolean {
+    if (copy === undefined || !isSame(copy, this.#digestOf({ keyspace, slot }))) return false;
+    return !this.#context.replica.slotsInTurn(keyspace).has(slot);
+  }
+
+  #dropToRebuild(keyspace: Keyspace, slots: readonly Slot[]): void {
+    if (slots.length === 0 || this.#isClosed) return;
+    this.#context.rebuild.begin(keyspace, slots);
+    dropSlots(this.#context, this.#rounds, keyspace, slots);
+    this.counters.slotsDropped += slots.length;
+  }
+
+  #digestOf(at: SlotAt): Digest {
+    return digestOfCopy(this.#context.engine, at);
+  }
+
+  /** Writes the node's own records (watermarks, dead slots, rebuild state) again from memory. */
+  #healOwnRecords(): void {
+    const { dead, engine, watermarks, log, rebuild, terms } = this.#context;
+    if (engine.damagedSlots(PURGE_KEYSPACE).size === 0) return;
+    const records = [watermarks, dead, rebuild, terms].flatMap((each) => each.records());
+    engine.replace({ keyspace: PURGE_KEYSPACE, ...ALL_SLOTS }, records);
+    log.info('watermarks written anew');
+  }
+
+  /**
+   * Without readable hints it is unknown which copy is kept for which node. Every slot that this
+   * node keeps only for others is therefore handed back to its primaries, and then all hints are
+   * dropped. Anti-entropy brings the targets whatever else they lack, so all of them must be alive.
+   */
+  async #healHints(): Promise<void> {
+    const { engine, hints, keyspaces, log, view } = this.#context;
+    if (engine.damagedSlots(HINTS_KEYSPACE).size === 0) return;
+    for (const each of keyspaces) {
+      await this.#dropRestorable(each, this.#keptForOthers(each), NO_FILES);
+    }
+    const isKept = keyspaces.some((keyspace) => this.#keptForOthers(keyspace).length > 0);
+    const targets = [...hints.pending.keys()].map((number) => view.memberNumbered(number));
+    const areAllHere = targets.every((member) => member === undefined || view.isAlive(member));
+    if (isKept || !areAllHere || this.#isClosed) return;
+    engine.drop({ keyspace: HINTS_KEYSPACE, ...ALL_SLOTS });
+    hints.forget();
+    log.info('damaged hints dropped');
+  }
+
+  /** Slots that this node does not replicate but has data of, or is about to. */
+  #keptForOthers(keyspace: Keyspace): Slot[] {
+    const { replica, view } = this.#context;
+    const inTurn = replica.slotsInTurn(keyspace.number);
+    const slots: Slot[] = [];
+    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+      if (view.holders(keyspace, slot).includes(view.self)) continue;
+      const isEmpty = isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY);
+      if (!isEmpty || inTurn.has(slot)) slots.push(slot);
+    }
+    return slots;
+  }
+}
+
+/**
+ * Makes this node forget slots. It must write as a new actor since they had their last write.
+ */
+export function dropSlots(
+  { dead, engine, expiring, watermarks }: ReplicationContext,
+  rounds: RoundMember,
+  { number: keyspace }: Keyspace,
+  slots: readonly Slot[],
+  how: 'drop' | 'giveUp' = 'drop',
+): void {
+  for (const slot of slots) {
+    rounds.leave({ keyspace, slot });
+    // An empty copy loses nothing. Its watermark may be all that is left of a delete that it has
+    // confirmed, and it is not rebuilt.
+    const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY);
+    if (how === 'giveUp' || !isEmpty) watermarks.lower({ keyspace, slot });
+    dead.clear({ keyspace, slot });
+  }
+  if (slots.length === 0) return;
+  const spans = SlotSet.of(slots).spans();
+  engine[how](...spans.map((span) => ({ keyspace, ...span })));
+  expiring.recount(keyspace);
+}
+
+/** The digest of everything written to this copy, whether it is still readable or not. */
+function digestOfCopy(engine: Engine, { keyspace, slot }: SlotAt): Digest {
+  const words = engine.digests(keyspace)?.words;
+  if (words === undefined) return EMPTY;
+  return { high: words[2 * slot] as number, low: words[2 * slot + 1] as number };
+}
+
+function nameOf({ number }: Keyspace, slot: Slot): string {
+  return `${number} ${slot}`;
+}
+
+function isSame(one: Digest, other: Digest): boolean {
+  return one.high === other.high && one.low === other.low;
+}
+
+/**
+ * The copy of a slot on another primary, as that node lists it. A node can list only what it can
+ * read.
+ */
+interface SlotCopy {
+  readonly member: MemberIndex;
+  /** XOR of the digests of all listed keys. */
+  readonly digest: Digest;
+  /** By key; the bytes of the key as a latin1 string. */
+  readonly versions: ReadonlyMap<string, ObjectVersion>;
+  /** Whether the node is rebuilding the slot, and so may lack writes that it once confirmed. */
+  readonly isRebuilding: boolean;
+}
+
+const PAGE_KEYS = 1_000;
+
+/** Undefined if the member did not list the whole slot. */
+async function slotCopyAt(
+  { digestSeed, peers, requestMs }: ReplicationContext,
+  member: MemberIndex,
+  { keyspace, slot }: SlotAt,
+): Promise<SlotCopy | undefined> {
+  const versions = new Map<string, ObjectVersion>();
+  let [high, low, isRebuilding] = [0, 0, false];
+  let from: KeyPosition | undefined = { slot, hash: 0 };
+  while (from !== undefined) {
+    const request: SlotsRequest = { kind: 'list-slots', keyspace, ...pageFrom(from, slot) };
+    const answer = await answerOf(peers, member, request, requestMs);
+    if (answer.kind !== 'listing') return undefined;
+    for (const { key, version } of answer.entries) {
+      const digest = digestOf(digestSeed, { keyspace, slot, key }, version.context);
+      high ^= digest.high;
+      low ^= digest.low;
+      versions.set(textOf(key), version);
+    }
+    isRebuilding ||= answer.isRebuilding === true;
+    from = answer.next;
+  }
+  return { member, digest: { high, low }, versions, isRebuilding };
+}
+
+/** The version of a key in the copy; undefined if the copy does not have the key. */
+function versionIn({ versions }: SlotCopy, key: Buffer): ObjectVersion | undefined {
+  return versions.get(textOf(key));
+}
+
+function pageFrom(from: KeyPosition, toSlot: Slot) {
+  return { from, toSlot, count: PAGE_KEYS };
+}
+
+function textOf(key: Buffer): string {
+  return key.toString('latin1');
+}
+
+/**
+ * Sends the readable entries of a slot to the owners of `copies` if none of them has them. Returns
+ * whether all owners have stored them.
+ */
+async function bringReadable(
+  { engine, peers, requestMs }: ReplicationContext,
+  at: SlotAt,
+  copies: readonly SlotCopy[],
+): Promise<boolean> {
+  for await (const { key, value } of readableIn(engine, at)) {
+    const version = readVersion(new ByteReader(value));
+    const isThere = copies.some((copy) => {
+      return !isBehind(versionIn(copy, key) ?? EMPTY_OBJECT, version);
+    });
+    if (isThere) continue;
+    const request = { ...at, kind: 'store-copy', key, object: value } as const;
+    for (const { member } of copies) {
+      const answer = await answerOf(peers, member, request, requestMs);
+      if (answer.kind !== 'stored') return false;
+    }
+  }
+  return true;
+}

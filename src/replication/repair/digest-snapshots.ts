@@ -1,0 +1,170 @@
+// This node's part in a comparison of slots that clients keep writing to (snapshot-comparison.ts).
+// A snapshot consists of the digests of some slots at one moment. While it is open, the node
+// records which keys of these slots change, and how their digests change. So it can tell what each
+// key contributed to the snapshot, without keeping old copies.
+//
+// The record is bounded, and nothing relies on its completeness: if it lacks a change, the digests
+// fail to match, and the slot is compared in another way.
+
+import { ByteReader } from '../../base/bytes.ts';
+import { fanOut } from '../../base/fan-out.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import type { Timer } from '../../host/host.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { DIGEST_BYTES, digestOf } from '../../protocol/hash-tree.ts';
+import type { Reply } from '../../protocol/messages.ts';
+import type {
+  SlotKey,
+  SnapshotKeysRequest,
+  SnapshotRequest,
+  SnapshotSlotsRequest,
+} from '../../protocol/purge-messages.ts';
+import type { ChangeView } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+
+/** A key that has changed since the snapshot, with the XOR of its old and its present digest. */
+interface ChangedKey extends SlotKey {
+  high: number;
+  low: number;
+}
+
+interface Snapshot {
+  readonly keyspace: KeyspaceNumber;
+  slots: ReadonlySet<Slot>;
+  /** By the bytes of the key, as a latin1 string. */
+  readonly changes: Map<string, ChangedKey>;
+  bytes: number;
+  readonly timer: Timer;
+}
+
+/** Limits a record to about 4,000 short keys: more than are in flight at a time. */
+const RECORD_BYTES_MAX = 512 * 1024;
+const ENTRY_BYTES = 112;
+const READS_AT_ONCE = 16;
+
+export class DigestSnapshots {
+  readonly #context: ReplicationContext;
+  /** By token. */
+  readonly #snapshots = new Map<number, Snapshot>();
+  /** See noteWidened(); the oldest key first. */
+  readonly #widened = new Map<string, KeyAt>();
+  #widenedBytes = 0;
+
+  constructor(context: ReplicationContext) {
+    this.#context = context;
+  }
+
+  /** Rejects if the local disk fails. */
+  answer(request: SnapshotRequest): MaybePromise<Reply> {
+    if (request.kind === 'snapshot-digests') return this.#begin(request);
+    const snapshot = this.#snapshots.get(request.token);
+    if (snapshot === undefined) {
+      const why = 'the snapshot has ended';
+      return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Compare again.' };
+    }
+    if (request.kind === 'digest-keys') return this.#digestKeys(snapshot, request);
+    return this.#listChanges(snapshot, request);
+  }
+
+  /**
+   * Records a copy that arrived while its key was absent, and got a larger context from the purge
+   * watermark than it has on its sender. That happens to writes that are in flight while a round
+   * ends. Such keys are listed as changed, so that nobody has to scan their slots to find them.
+   */
+  noteWidened({ keyspace, slot, key }: KeyAt): void {
+    const name = `${keyspace}:${key.toString('latin1')}`;
+    if (this.#widened.has(name)) return;
+    this.#widened.set(name, { keyspace, slot, key: ownCopyOf(key) });
+    this.#widenedBytes += ENTRY_BYTES + key.length;
+    for (const [oldest, at] of this.#widened) {
+      if (this.#widenedBytes <= RECORD_BYTES_MAX) break;
+      this.#widened.delete(oldest);
+      this.#widenedBytes -= ENTRY_BYTES + at.key.length;
+    }
+  }
+
+  close(): void {
+    for (const token of this.#snapshots.keys()) this.#end(token);
+  }
+
+  #begin({ keyspace, token, slots }: SnapshotSlotsRequest): Reply {
+    const { clock, engine, requestMs } = this.#context;
+    const words = engine.digests(keyspace)?.words;
+    const digests = Buffer.alloc(slots.length * DIGEST_BYTES);
+    for (const [index, slot] of slots.entries()) {
+      digests.writeInt32BE(words?.[2 * slot] ?? 0, index * DIGEST_BYTES);
+      digests.writeInt32BE(words?.[2 * slot + 1] ?? 0, index * DIGEST_BYTES + 4);
+    }
+    this.#end(token);
+    const timer = clock.after(2 * requestMs, () => this.#end(token));
+    const snapshot = { keyspace, slots: new Set(slots), changes: new Map(), bytes: 0, timer };
+    this.#snapshots.set(token, snapshot);
+    engine.onChange = this.#record;
+    return { kind: 'digest-list', digests };
+  }
+
+  #end(token: number): void {
+    this.#snapshots.get(token)?.timer.cancel();
+    this.#snapshots.delete(token);
+    if (this.#snapshots.size === 0) this.#context.engine.onChange = undefined;
+  }
+
+  readonly #record = ({ key, digestHigh, digestLow }: ChangeView): void => {
+    for (const snapshot of this.#snapshots.values()) {
+      if (snapshot.keyspace !== key.keyspace || !snapshot.slots.has(key.slot)) continue;
+      const name = key.bytes.toString('latin1', key.from, key.from + key.length);
+      let changed = snapshot.changes.get(name);
+      if (changed === undefined) {
+        if (snapshot.bytes > RECORD_BYTES_MAX) continue;
+        changed = { slot: key.slot, key: Buffer.from(name, 'latin1'), high: 0, low: 0 };
+        snapshot.changes.set(name, changed);
+        snapshot.bytes += ENTRY_BYTES + key.length;
+      }
+      changed.high ^= digestHigh;
+      changed.low ^= digestLow;
+    }
+  };
+
+  #listChanges(snapshot: Snapshot, { token, slots }: SnapshotSlotsRequest): Reply {
+    if (slots.length === 0) {
+      this.#end(token);
+      return { kind: 'changed-keys', keys: [] };
+    }
+    snapshot.slots = new Set(slots);
+    const widened = [...this.#widened.values()].filter((at) => at.keyspace === snapshot.keyspace);
+    const keys = [...snapshot.changes.values(), ...widened];
+    return { kind: 'changed-keys', keys: keys.filter(({ slot }) => snapshot.slots.has(slot)) };
+  }
+
+  async #digestKeys(
+    { keyspace, changes }: Snapshot,
+    { keys }: SnapshotKeysRequest,
+  ): Promise<Reply> {
+    const { digestSeed, engine } = this.#context;
+    const digests = Buffer.alloc(2 * DIGEST_BYTES * keys.length);
+    await fanOut([...keys.entries()], READS_AT_ONCE, async ([index, { slot, key }]) => {
+      const at = { keyspace, slot, key };
+      // The change is read in the same tick as the copy.
+      const { high = 0, low = 0 } = changes.get(key.toString('latin1')) ?? {};
+      const stored = await engine.get(at);
+      const context = stored ? readVersion(new ByteReader(stored.value)).context : EMPTY_VECTOR;
+      const present = digestOf(digestSeed, at, context);
+      const offset = 2 * DIGEST_BYTES * index;
+      digests.writeInt32BE(present.high ^ high, offset);
+      digests.writeInt32BE(present.low ^ low, offset + 4);
+      digests.writeInt32BE(present.high, offset + 8);
+      digests.writeInt32BE(present.low, offset + 12);
+    });
+    return { kind: 'digest-list', digests };
+  }
+}
+
+/** A buffer from the shared pool would keep the whole pool in memory. */
+function ownCopyOf(key: Buffer): Buffer {
+  const copy = Buffer.allocUnsafeSlow(key.length);
+  key.copy(copy);
+  return copy;
+}

@@ -1,0 +1,181 @@
+// Delivers hinted copies to the nodes for which they are stored, once these are back. Each pass
+// goes over all hints and sends the current copy of each key, until no hint is left. A copy that is
+// delivered twice does no harm, because it is merged. A key that is written during its delivery is
+// delivered again.
+//
+// The target may have left, or its slot may have moved. Then all present holders get the copy.
+
+import { ByteReader } from '../../base/bytes.ts';
+import { messageOf } from '../../base/errors.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
+import type { Timer } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Answer } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import { StoreBatches } from '../quorum/store-batches.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Hint } from '../replica/hint-store.ts';
+import { PacedWindow } from './paced-window.ts';
+
+/** Time between two checks whether a target is back. */
+const IDLE_MS = 500;
+/** The same if all remaining hints are too large for targets that run an earlier release. */
+const TOO_LARGE_MS = 10_000;
+/** An answer that takes longer slows the delivery down. */
+const SLOW_MS = 50;
+
+export class HintDelivery {
+  readonly #context: ReplicationContext;
+  readonly #batches: StoreBatches;
+  readonly #window = new PacedWindow();
+  /** Targets that failed to answer in this pass. The next pass tries them again. */
+  readonly #unwell = new Set<MemberIndex>();
+  #timer: Timer | undefined;
+  #tooLarge = 0;
+  /** Of the last complete pass. */
+  #undeliverable = 0;
+  #isClosed = false;
+
+  constructor(context: ReplicationContext) {
+    this.#context = context;
+    this.#batches = new StoreBatches(context);
+  }
+
+  /** How many hints are left, without those that their targets can only take after an update. */
+  get deliverable(): number {
+    let count = -this.#undeliverable;
+    for (const hints of this.#context.hints.pending.values()) count += hints.count;
+    return Math.max(0, count);
+  }
+
+  start(): void {
+    const idleMs = this.#tooLarge > 0 ? TOO_LARGE_MS : IDLE_MS;
+    this.#timer = this.#context.clock.about(idleMs, () => this.#run());
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    this.#window.close();
+  }
+
+  async #run(): Promise<void> {
+    const { admission, hints, log } = this.#context;
+    try {
+      if (hints.mayLoadMore) await hints.load();
+      if (!admission.isBusy && this.#isAnybodyBack()) await this.#pass();
+    } catch (error) {
+      // Requests of clients report a failing disk as well. The next pass tries again.
+      log.warn('hints not delivered', { why: messageOf(error) });
+    }
+    if (!this.#isClosed) this.start();
+  }
+
+  #isAnybodyBack(): boolean {
+    const targets = [...this.#context.hints.pending.keys()];
+    return targets.some((target) => this.#hasLeft(target) || this.#isBack(target));
+  }
+
+  async #pass(): Promise<void> {
+    const { hints, log } = this.#context;
+    const before = hints.counters.delivered;
+    this.#unwell.clear();
+    this.#tooLarge = 0;
+    for await (const hint of hints.all()) {
+      if (this.#isClosed) return;
+      const members = this.#recipients(hint);
+      if (!members.every((member) => this.#isReachable(member))) continue;
+      await this.#window.begin(() => this.#deliver(hint, members));
+    }
+    await this.#window.drained();
+    this.#undeliverable = this.#tooLarge;
+    const count = hints.counters.delivered - before;
+    if (count > 0) log.info('hints delivered', { count });
+    if (this.#tooLarge > 0) log.warn('hints too large for their target', { count: this.#tooLarge });
+  }
+
+  #isBack(target: number): boolean {
+    const { view } = this.#context;
+    const member = view.memberNumbered(target);
+    return member !== undefined && view.isAlive(member);
+  }
+
+  #hasLeft(target: number): boolean {
+    const { view } = this.#context;
+    const member = view.memberNumbered(target);
+    return member === undefined || !view.isPresent(member);
+  }
+
+  #isReachable(member: MemberIndex): boolean {
+    return this.#context.view.isAlive(member) && !this.#unwell.has(member);
+  }
+
+  /** The target, or the other holders of the slot if the target is none. */
+  #recipients({ at, target }: Hint): readonly MemberIndex[] {
+    const { view } = this.#context;
+    const holders = view.holders(view.keyspace(at.keyspace, at.slot), at.slot);
+    const member = view.memberNumbered(target);
+    if (member !== undefined && holders.includes(member)) return [member];
+    return holders.filter((holder) => holder !== view.self);
+  }
+
+  /** Never rejects. */
+  async #deliver(hint: Hint, members: readonly MemberIndex[]): Promise<void> {
+    const { clock, replica, view, log } = this.#context;
+    const { at } = hint;
+    try {
+      const keyspace = view.keyspace(at.keyspace, at.slot);
+      const object = await replica.read(keyspace, at);
+      if (object === undefined) {
+        await replica.delivered(hint, [EMPTY_VECTOR], undefined);
+        return;
+      }
+      const sent = readVersion(new ByteReader(object)).context;
+      const contexts: VersionVector[] = [];
+      for (const member of members) {
+        const fromMs = clock.monotonicMs();
+        const answer = await this.#send(hint, member, object);
+        const isKept = answer.kind === 'stored';
+        this.#window.adapt(isKept && clock.monotonicMs() - fromMs < SLOW_MS);
+        if (!isKept) {
+          if (isTooLarge(answer)) this.#tooLarge += 1;
+          else this.#unwell.add(member);
+          return;
+        }
+        // The answer to a batch names only what the member knows beyond the copy.
+        contexts.push(mergeVectors(sent, answer.context));
+      }
+      // This node alone holds the slot.
+      if (members.length === 0) contexts.push(sent);
+      await replica.delivered(hint, contexts, this.#others(keyspace, hint));
+    } catch (error) {
+      for (const member of members) this.#unwell.add(member);
+      log.warn('hint not delivered', { slot: at.slot, why: messageOf(error) });
+    }
+  }
+
+  /** The copies of one tick travel in one message. */
+  #send({ at }: Hint, member: MemberIndex, object: Buffer): Promise<Answer> {
+    const request = { ...at, kind: 'store-copy', object } as const;
+    const budgetMs = this.#context.requestMs;
+    return new Promise((resolve) => {
+      this.#batches.ask([member], { request, budgetMs, onAnswer: (_, answer) => resolve(answer) });
+    });
+  }
+
+  /**
+   * Node numbers of the other holders if this node is only a fallback; undefined if it is a holder,
+   * which keeps its copy.
+   */
+  #others(keyspace: Keyspace, { at, target }: Hint): readonly number[] | undefined {
+    const { view } = this.#context;
+    const holders = view.holders(keyspace, at.slot);
+    if (holders.includes(view.self)) return undefined;
+    return holders.map((each) => view.nodeNumber(each)).filter((number) => number !== target);
+  }
+}
+
+function isTooLarge(answer: Answer): boolean {
+  return answer.kind === 'refused' && answer.code === 'VALUE_TOO_LARGE';
+}

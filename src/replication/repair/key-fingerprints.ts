@@ -1,0 +1,236 @@
+// Finds the keys of a slot that differ between two nodes. The requester sends a fingerprint of each
+// of its keys: 24 bits of the key's digest. The responder returns the positions of fingerprints
+// that match none of its keys, and the key and version of each of its keys that matches no
+// fingerprint.
+//
+// Two keys may have the same fingerprint by chance, which hides a difference: with 64 keys, one
+// difference in 2^18. Fingerprints are therefore mixed with a salt that changes with each message,
+// and the answer contains the XOR of all 64-bit digests of the responder, from which the requester
+// can tell whether it has learned of every difference.
+
+import { ByteReader } from '../../base/bytes.ts';
+import { crc32 } from '../../base/checksum.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
+import type { SlotAt } from '../../protocol/addressing.ts';
+import {
+  BUCKET_HASHES,
+  BUCKETS_BYTES,
+  digestOf,
+  FINGERPRINT_BYTES,
+  mixed,
+} from '../../protocol/hash-tree.ts';
+import type {
+  AnsweredPart,
+  HashRange,
+  KeysReply,
+  KeysRequest,
+  KeyVersion,
+} from '../../protocol/messages.ts';
+import type { Engine, ScanRange } from '../../storage/engine.ts';
+import type { Digest } from '../../storage/engine-key.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { listOwnKeys } from '../replica/local-keys.ts';
+
+/** A key of one node, with its hash and the digest of its version. */
+export interface DigestedKey extends KeyVersion {
+  readonly hash: number;
+  readonly digest: Digest;
+}
+
+/** A key of which at least one side lacks a write. */
+export interface KeyDifference {
+  readonly key: Buffer;
+  readonly weLack: boolean;
+  readonly theyLack: boolean;
+}
+
+/** The fingerprints of the keys, in their order, three bytes each. */
+export function fingerprintsOf(keys: readonly DigestedKey[], salt: number): Buffer {
+  const fingerprints = Buffer.allocUnsafe(keys.length * FINGERPRINT_BYTES);
+  for (const [i, { digest }] of keys.entries()) {
+    fingerprints.writeUIntBE(fingerprintOf(digest, salt), i * FINGERPRINT_BYTES, FINGERPRINT_BYTES);
+  }
+  return fingerprints;
+}
+
+/** The responder's part: compares the requester's fingerprints with its own keys. */
+export function answerToFingerprints(
+  fingerprints: Buffer,
+  salt: number,
+  ours: readonly DigestedKey[],
+): Omit<AnsweredPart, 'toHash'> {
+  const theirs = new Set<number>();
+  for (let at = 0; at < fingerprints.length; at += FINGERPRINT_BYTES) {
+    theirs.add(fingerprints.readUIntBE(at, FINGERPRINT_BYTES));
+  }
+  const matched = new Set<number>();
+  const keys: KeyVersion[] = [];
+  for (const each of ours) {
+    const print = fingerprintOf(each.digest, salt);
+    if (theirs.has(print)) matched.add(print);
+    else keys.push(each);
+  }
+  const places: number[] = [];
+  for (let at = 0; at < fingerprints.length; at += FINGERPRINT_BYTES) {
+    if (!matched.has(fingerprints.readUIntBE(at, FINGERPRINT_BYTES)))
+      places.push(at / FINGERPRINT_BYTES);
+  }
+  return { places, keys, digest: sumOf(ours) };
+}
+
+export interface Answered {
+  /** All keys of this node in the hash range of the answer, as they were sent. */
+  readonly ours: readonly DigestedKey[];
+  readonly answer: Omit<AnsweredPart, 'toHash'>;
+  readonly digestOf: (key: KeyVersion) => Digest;
+  /** What a missing key means here: an object that may already cover purged writes. */
+  readonly absent: ObjectVersion;
+}
+
+export interface Differences {
+  readonly found: readonly KeyDifference[];
+  /** False if fingerprints collided. Another salt then reveals the missing differences. */
+  readonly areAll: boolean;
+}
+
+/** The requester's part: derives the differences from an answer. */
+export function differencesIn({ ours, answer, digestOf, absent }: Answered): Differences {
+  const pairs = new Map<string, { mine?: DigestedKey | undefined; theirs?: KeyVersion }>();
+  for (const place of answer.places) {
+    const mine = ours[place];
+    if (mine !== undefined) pairs.set(nameOf(mine), { mine });
+  }
+  const own = new Map(answer.keys.length === 0 ? [] : ours.map((each) => [nameOf(each), each]));
+  for (const theirs of answer.keys) {
+    pairs.set(nameOf(theirs), { mine: own.get(nameOf(theirs)), theirs });
+  }
+  // The XOR of all digests of both sides. It becomes zero once every difference is accounted for.
+  let left = xor(sumOf(ours), answer.digest);
+  const found: KeyDifference[] = [];
+  for (const { mine, theirs } of pairs.values()) {
+    if (mine !== undefined) left = xor(left, mine.digest);
+    if (theirs !== undefined) left = xor(left, digestOf(theirs));
+    const known = mine?.version ?? absent;
+    const other = theirs?.version ?? EMPTY_OBJECT;
+    const [weLack, theyLack] = [isBehind(known, other), isBehind(other, known)];
+    const { key } = (mine ?? theirs) as KeyVersion;
+    if (weLack || theyLack) found.push({ key, weLack, theyLack });
+  }
+  return { found, areAll: left.high === 0 && left.low === 0 };
+}
+
+function fingerprintOf({ high, low }: Digest, salt: number): number {
+  return mixed(salt, high, low) >>> 8;
+}
+
+function sumOf(keys: readonly DigestedKey[]): Digest {
+  return keys.reduce((sum, { digest }) => xor(sum, digest), { high: 0, low: 0 });
+}
+
+function xor(a: Digest, b: Digest): Digest {
+  return { high: a.high ^ b.high, low: a.low ^ b.low };
+}
+
+function nameOf({ key }: KeyVersion): string {
+  return key.toString('latin1');
+}
+
+// Buckets: the level of the hash tree below the slots. The keys of a slot are divided into 32
+// buckets by the highest bits of the hash that also orders listings. Bucket digests are not stored.
+// They are computed by reading the slot, and only when it differs, so that only a few of its keys
+// have to be listed.
+
+const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
+
+/** One digest for each bucket: 32 × u64. Rejects if Engine.scan does. */
+export async function bucketDigests(
+  engine: Engine,
+  seed: number,
+  keyspace: KeyspaceNumber,
+  slot: Slot,
+): Promise<Buffer> {
+  const bytes = Buffer.alloc(BUCKETS_BYTES);
+  let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
+  while (range !== undefined) {
+    const page = await engine.scan(range, PAGE);
+    for (const { key, value } of page.entries) {
+      const { context } = readVersion(new ByteReader(value));
+      const { high, low } = digestOf(seed, { keyspace, slot, key }, context);
+      const at = Math.floor(crc32(key) / BUCKET_HASHES) * 8;
+      bytes.writeInt32BE(bytes.readInt32BE(at) ^ high, at);
+      bytes.writeInt32BE(bytes.readInt32BE(at + 4) ^ low, at + 4);
+    }
+    range = page.next;
+  }
+  return bytes;
+}
+
+// The keys of this node in a hash range, and the answer to a request that compares keys.
+
+export interface SlotKeys {
+  /** In the order of listings: by hash. */
+  readonly keys: readonly DigestedKey[];
+  /** The keys are complete up to this hash, inclusive. */
+  readonly toHash: number;
+}
+
+/** Most keys in one message: 12 KiB of fingerprints, or some hundred KiB of keys and versions. */
+export const KEYS_MAX = 4_096;
+/** An answer with this many bytes of keys ends, so that one more part of any size still fits. */
+const KEY_BYTES_MAX = 1024 * 1024;
+
+/** Reads at most KEYS_MAX keys of the range. Rejects if Engine.scan does. */
+export async function slotKeys(
+  context: ReplicationContext,
+  { keyspace, slot }: SlotAt,
+  { fromHash, toHash }: HashRange,
+): Promise<SlotKeys> {
+  const from = { slot, hash: fromHash };
+  const asked = { keyspace, from, toSlot: slot, count: KEYS_MAX };
+  const { entries, next } = await listOwnKeys(context, { kind: 'list-slots', ...asked });
+  const end = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
+  const keys: DigestedKey[] = [];
+  for (const { hash, key, version } of entries) {
+    if (hash > end) break;
+    const digest = digestOf(context.digestSeed, { keyspace, slot, key }, version.context);
+    keys.push({ hash, key, version, digest });
+  }
+  return { keys, toHash: end };
+}
+
+/**
+ * Answers at least the first part, and further ones while there is room. Rejects if Engine.scan
+ * fails for the first part.
+ */
+export async function answerToKeys(
+  context: ReplicationContext,
+  { keyspace, salt, parts: asked }: KeysRequest,
+): Promise<KeysReply> {
+  const answered: AnsweredPart[] = [];
+  let [count, bytes] = [0, 0];
+  for (const { slot, fingerprints, ...hashes } of asked) {
+    if (count >= KEYS_MAX || bytes >= KEY_BYTES_MAX) break;
+    const ours = await readable(slotKeys(context, { keyspace, slot }, hashes), answered.length > 0);
+    if (ours === undefined) break;
+    const answer = answerToFingerprints(fingerprints, salt, ours.keys);
+    answered.push({ toHash: ours.toHash, ...answer });
+    count += answer.keys.length;
+    for (const { key } of answer.keys) bytes += key.length;
+  }
+  return { kind: 'keys', parts: answered };
+}
+
+/**
+ * Undefined if the keys cannot be read and `mayFail` is set. The answer then ends before this part,
+ * and the requester learns of the failure when it asks for this part first.
+ */
+async function readable(keys: Promise<SlotKeys>, mayFail: boolean): Promise<SlotKeys | undefined> {
+  try {
+    return await keys;
+  } catch (error) {
+    if (!mayFail) throw error;
+    return undefined;
+  }
+}

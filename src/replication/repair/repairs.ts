@@ -1,0 +1,157 @@
+// Repairs that an operator started ("kvorum repair"): each compares some slots with all other
+// replicas at once and reports its progress. It uses the same comparison as the periodic
+// anti-entropy, so the two may safely overlap.
+
+import { KvorumError, messageOf } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Compared, Comparison } from './comparison.ts';
+
+export interface RepairOrder {
+  readonly keyspaces: readonly Keyspace[];
+  readonly fromSlot: Slot;
+  /** Inclusive. */
+  readonly toSlot: Slot;
+}
+
+export interface Repair {
+  readonly id: number;
+  readonly isRunning: boolean;
+  readonly fromSlot: Slot;
+  readonly toSlot: Slot;
+  /** A slot is counted once for each other replica. */
+  readonly slotsTotal: number;
+  readonly slotsDone: number;
+  /**
+   * Number of keys that differed, and size of the objects exchanged for them in both directions.
+   */
+  readonly keys: number;
+  readonly bytes: number;
+  /** Duration so far, or in total if the repair has ended. */
+  readonly tookMs: number;
+  /** Estimated time to the end at the present rate; undefined if there is no estimate yet. */
+  readonly leftMs: number | undefined;
+  /** Members that could not be compared, or only in part. */
+  readonly missed: readonly MemberIndex[];
+}
+
+interface Progress extends Omit<Repair, 'tookMs' | 'leftMs' | 'isRunning'> {
+  slotsTotal: number;
+  slotsDone: number;
+  keys: number;
+  bytes: number;
+  readonly missed: MemberIndex[];
+  readonly begunMs: number;
+  endedMs: number | undefined;
+}
+
+/** Concurrent repairs share one window of work in flight, so more of them would not be faster. */
+const RUNNING_MAX = 4;
+/** Ended repairs beyond this number are forgotten, the oldest first. */
+const KEPT_MAX = 32;
+
+export class Repairs {
+  readonly #context: ReplicationContext;
+  readonly #comparison: Comparison;
+  readonly #all = new Map<number, Progress>();
+  #lastId = 0;
+
+  constructor(context: ReplicationContext, comparison: Comparison) {
+    this.#context = context;
+    this.#comparison = comparison;
+  }
+
+  /** Throws OVERLOADED if too many repairs are running. */
+  begin(order: RepairOrder): Repair {
+    const running = [...this.#all.values()].filter(({ endedMs }) => endedMs === undefined);
+    if (running.length >= RUNNING_MAX) throw tooMany(running.length);
+    const progress = this.#newProgress(order);
+    this.#run(order, progress);
+    return this.#told(progress);
+  }
+
+  /** Undefined if there was no repair with this id, or if it has been forgotten. */
+  find(id: number): Repair | undefined {
+    const progress = this.#all.get(id);
+    return progress === undefined ? undefined : this.#told(progress);
+  }
+
+  #newProgress({ fromSlot, toSlot, keyspaces }: RepairOrder): Progress {
+    const { clock } = this.#context;
+    this.#lastId += 1;
+    const progress: Progress = {
+      ...{ id: this.#lastId, fromSlot, toSlot, slotsTotal: 0, slotsDone: 0, keys: 0, bytes: 0 },
+      ...{ missed: [], begunMs: clock.monotonicMs(), endedMs: undefined },
+    };
+    for (const compared of this.#tasks({ fromSlot, toSlot, keyspaces })) {
+      progress.slotsTotal += this.#slotsOf(compared);
+    }
+    this.#all.set(progress.id, progress);
+    for (const [id, { endedMs }] of this.#all) {
+      if (this.#all.size > KEPT_MAX && endedMs !== undefined) this.#all.delete(id);
+    }
+    return progress;
+  }
+
+  /** Never rejects. */
+  async #run(order: RepairOrder, progress: Progress): Promise<void> {
+    const { clock, log } = this.#context;
+    for (const compared of this.#tasks(order)) {
+      const { member } = compared;
+      const isDone = await this.#compare(compared, progress);
+      if (!isDone && !progress.missed.includes(member)) progress.missed.push(member);
+    }
+    progress.endedMs = clock.monotonicMs();
+    const { keys, bytes, slotsDone, slotsTotal } = progress;
+    log.info('repaired', { id: progress.id, keys, bytes, slotsDone, slotsTotal });
+  }
+
+  async #compare(compared: Compared, progress: Progress): Promise<boolean> {
+    const { view, log } = this.#context;
+    const { member } = compared;
+    if (!view.isAlive(member)) return false;
+    const onSlots: Compared['onSlots'] = ({ slots, keys, bytes }) => {
+      progress.slotsDone += slots;
+      progress.keys += keys;
+      progress.bytes += bytes;
+    };
+    try {
+      const result = await this.#comparison.run({ ...compared, onSlots });
+      return result?.isComplete === true && result.outOfSync.size === 0;
+    } catch (error) {
+      log.warn('not repaired', { member, why: messageOf(error) });
+      return false;
+    }
+  }
+
+  /** One comparison for each member and keyspace that shares slots of the range. */
+  *#tasks({ keyspaces, fromSlot, toSlot }: RepairOrder): Generator<Compared> {
+    const { view } = this.#context;
+    for (let member = 0; member < view.memberCount; member++) {
+      for (const keyspace of keyspaces) {
+        const compared = { member, keyspace, fromSlot, toSlot };
+        if (member !== view.self && this.#slotsOf(compared) > 0) yield compared;
+      }
+    }
+  }
+
+  #slotsOf({ member, keyspace, fromSlot, toSlot }: Compared): number {
+    return this.#comparison.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
+  }
+
+  #told({ begunMs, endedMs, ...progress }: Progress): Repair {
+    const { slotsDone, slotsTotal } = progress;
+    const tookMs = Math.round((endedMs ?? this.#context.clock.monotonicMs()) - begunMs);
+    const share = slotsTotal === 0 ? 1 : slotsDone / slotsTotal;
+    const leftMs = share === 0 ? undefined : Math.round((tookMs * (1 - share)) / share);
+    const isRunning = endedMs === undefined;
+    return { ...progress, isRunning, tookMs, leftMs: isRunning ? leftMs : undefined };
+  }
+}
+
+function tooMany(running: number): KvorumError {
+  const fix = 'Wait for one of them to end: "kvorum repair --wait" does.';
+  return new KvorumError('OVERLOADED', `${running} repairs are running already`, fix);
+}

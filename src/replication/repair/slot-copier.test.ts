@@ -1,0 +1,142 @@
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
+import { actorOf } from '../../causality/dot.ts';
+import { encodeObject } from '../../causality/object-format.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { openEngine } from '../../storage/open-engine.ts';
+import { OWNER } from '../../storage/test-engine.ts';
+import { listOwnKeys } from '../replica/local-keys.ts';
+import { SlotCopier } from './slot-copier.ts';
+import { Side, Traffic } from './test-sides.ts';
+
+const KEYSPACE = DEFAULT_KEYSPACE;
+
+interface Written {
+  readonly counter?: number;
+  readonly bytes?: number;
+  readonly expiresAt?: number;
+  readonly isTombstone?: boolean;
+}
+
+/** A node with an empty disk, which has to rebuild all slots, and one that has data. */
+class Loss {
+  readonly world: SimWorld;
+  readonly one: Side;
+  readonly two: Side;
+
+  private constructor(world: SimWorld, one: Side, two: Side) {
+    this.world = world;
+    this.one = one;
+    this.two = two;
+    one.meet(two);
+    two.meet(one);
+  }
+
+  static async open(): Promise<Loss> {
+    const world = new SimWorld(1);
+    const sides: Side[] = [];
+    for (const self of [0, 1]) {
+      const host = world.node(`n${self}`).boot();
+      const engine = await world.settle(openEngine(host, OWNER));
+      sides.push(new Side(self, engine, host.clock));
+    }
+    const [one, two] = sides as [Side, Side];
+    await world.settle(one.context.rebuild.load());
+    return new Loss(world, one, two);
+  }
+
+  async put(side: Side, name: string, written: Written = {}): Promise<void> {
+    const { counter = 1, bytes = 100, expiresAt = 0, isTombstone = false } = written;
+    const key = Buffer.from(name);
+    const at = { keyspace: KEYSPACE.number, slot: slotOf(key), key };
+    const dot = { actor: actorOf(9, 1), counter };
+    const value = Buffer.alloc(isTombstone ? 0 : bytes, name);
+    const sibling = { dot, time: counter, expiresAt, isTombstone, value };
+    await side.replica.merge(KEYSPACE, at, encodeObject({ context: [dot], siblings: [sibling] }));
+  }
+
+  /** Returns the number of messages that were exchanged. */
+  async copy(bytesPerSecond?: number): Promise<number> {
+    this.one.traffic = new Traffic();
+    await this.world.settle(new SlotCopier(this.one.context, bytesPerSecond).run(), 600_000);
+    return this.one.traffic.messages;
+  }
+
+  async contents({ context }: Side): Promise<string[]> {
+    const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
+    const from = { slot: 0 as Slot, hash: 0 };
+    const listing = listOwnKeys(context, { kind: 'list-slots', ...request, from });
+    const { entries } = await this.world.settle(listing);
+    return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
+  }
+}
+
+test('an empty node gets everything that the other has, in few messages', async () => {
+  const loss = await Loss.open();
+  const { one, two, world } = loss;
+  for (let n = 0; n < 3_000; n++) await loss.put(two, `key-${n}`);
+  // More than one answer has room for, in a single slot.
+  for (let n = 0; n < 3_000; n++) await loss.put(two, `{tag}-${n}`, { bytes: 500 });
+  await loss.put(two, '', { bytes: 0 });
+  await loss.put(two, 'deleted', { isTombstone: true });
+  await loss.put(two, 'expiring', { expiresAt: world.nowMs + 1e9 });
+  await loss.put(two, 'large', { bytes: 3 * 1024 * 1024 });
+  const messages = await loss.copy();
+  ok(messages < 400, `${messages} messages`);
+  const copied = await loss.contents(one);
+  equal(copied.length, 6_004);
+  deepEqual(copied, await loss.contents(two));
+});
+
+test('what the node has is merged, and the last half of keys is left to comparisons', async () => {
+  const loss = await Loss.open();
+  const { one, two } = loss;
+  for (let n = 0; n < 100; n++) await loss.put(two, `{tag}-${n}`, { counter: 2 });
+  for (let n = 0; n < 40; n++) await loss.put(one, `{tag}-${n}`, { counter: n < 20 ? 1 : 3 });
+  await loss.copy();
+  const versions = await loss.contents(one);
+  const ofCounter = (counter: number) =>
+    versions.filter((each) => each.includes(`"counter":${counter}`)).length;
+  deepEqual([ofCounter(1), ofCounter(2), ofCounter(3)], [0, 80, 20]);
+  equal(await loss.copy(), 2);
+});
+
+test('copying rests for clients, and less if the slots lack a copy meanwhile', async () => {
+  const tookMs = async (hasClients: boolean, primaries: readonly number[]) => {
+    const loss = await Loss.open();
+    for (let n = 0; n < 10_000; n++) await loss.put(loss.two, `key-${n}`);
+    await loss.world.runFor(1_000);
+    Object.assign(loss.one.context.view, {
+      hasClients: () => hasClients,
+      primaries: () => primaries,
+    });
+    const fromMs = loss.world.nowMs;
+    await loss.copy();
+    equal((await loss.contents(loss.one)).length, 10_000);
+    return loss.world.nowMs - fromMs;
+  };
+  const alone = await tookMs(false, [1]);
+  const [lost, joining] = [await tookMs(true, [0, 1]), await tookMs(true, [1])];
+  ok(alone < lost && 1.2 * lost < joining, `${[alone, lost, joining]} ms of virtual time`);
+});
+
+test('copying keeps to its rate, and rests while requests are refused', async () => {
+  const loss = await Loss.open();
+  const { one, two, world } = loss;
+  for (let n = 0; n < 2_000; n++) await loss.put(two, `key-${n}`, { bytes: 5_000 });
+  const { admission } = one.context;
+  for (;;) {
+    try {
+      admission.enter('write', 0);
+    } catch {
+      break;
+    }
+  }
+  const fromMs = world.nowMs;
+  await loss.copy(1024 * 1024);
+  ok(world.nowMs - fromMs > 5_000, `${world.nowMs - fromMs} ms`);
+  equal((await loss.contents(one)).length, 2_000);
+});

@@ -1,0 +1,371 @@
+// Repairs some slots between this node and another member. Keys that differ are found by comparing
+// fingerprints; then each side that lacks a write receives the object and merges it. In a slot with
+// many keys, only the hash buckets that differ are examined. Merging never discards a write, so
+// both sides may repair at the same time, and clients may go on writing.
+//
+// The hash ranges to compare wait in a queue. One message takes as many ranges as it has room for,
+// and what its answer leaves open returns to the queue.
+
+import { fanOut } from '../../base/fan-out.ts';
+import type { Slot } from '../../base/ids.ts';
+import { encodeObject } from '../../causality/object-format.ts';
+import { descends } from '../../causality/version-vector.ts';
+import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import { answerOf } from '../../protocol/cluster-view.ts';
+import { BUCKET_COUNT, BUCKET_HASHES, digestOf } from '../../protocol/hash-tree.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { AnsweredPart, HashRange } from '../../protocol/messages.ts';
+import type { SlotKey } from '../../protocol/purge-messages.ts';
+import { isDamage } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import {
+  bucketDigests,
+  type DigestedKey,
+  differencesIn,
+  fingerprintsOf,
+  KEYS_MAX,
+  type KeyDifference,
+  slotKeys,
+} from './key-fingerprints.ts';
+import { PacedWindow } from './paced-window.ts';
+
+/** A hash range of a slot that is still to be compared. */
+interface Part extends HashRange {
+  readonly slot: Slot;
+}
+
+/** A part whose fingerprints were sent, up to `toHash` (inclusive). */
+interface AskedPart {
+  readonly part: Part;
+  /** The keys of this node up to `toHash`. */
+  readonly keys: readonly DigestedKey[];
+  readonly toHash: number;
+}
+
+interface Task {
+  readonly member: MemberIndex;
+  readonly keyspace: Keyspace;
+  readonly exchanged: Map<Slot, Exchanged>;
+  /** Slots that could not be compared completely. */
+  readonly incomplete: Set<Slot>;
+  readonly queue: Part[];
+}
+
+/** Slots compared in one message, if they have few keys. */
+export const SLOTS_TOGETHER = 16;
+
+/** Slots whose buckets are compared concurrently. */
+const SLOTS_AT_ONCE = 4;
+
+/**
+ * Up to this number of keys, sending all fingerprints is cheaper than first comparing buckets,
+ * which costs another round trip.
+ */
+const KEYS_WITHOUT_BUCKETS_MAX = 256;
+
+/**
+ * If more buckets differ, the whole slot is compared: each bucket on its own reads the slot again.
+ */
+const BUCKETS_APART_MAX = 4;
+
+/**
+ * For keys that were in flight during a comparison. The slower the links are, the more of them
+ * there are, so their window must not shrink to a single key.
+ */
+const IN_FLIGHT_WINDOW = { atStart: 256, min: 128, max: 256 };
+
+const ALL_HASHES: HashRange = { fromHash: 0, toHash: 2 ** 32 - 1 };
+
+export class SlotRepair {
+  readonly #context: ReplicationContext;
+  readonly #window: PacedWindow;
+  readonly #exchange: ObjectExchange;
+  /** Varies the fingerprints, so that two keys which collide once do not collide every time. */
+  #salt = 0;
+
+  constructor(context: ReplicationContext, window: PacedWindow) {
+    this.#context = context;
+    this.#window = window;
+    this.#exchange = new ObjectExchange(context, window);
+  }
+
+  get counters(): ExchangeCounters {
+    return this.#exchange.counters;
+  }
+
+  /**
+   * Returns the outcome for each slot, except for those that could not be compared completely: the
+   * other side did not answer, or a copy is damaged. Rejects if the local disk fails otherwise.
+   */
+  async run(
+    member: MemberIndex,
+    keyspace: Keyspace,
+    slots: readonly Slot[],
+  ): Promise<ReadonlyMap<Slot, Exchanged>> {
+    const exchanged = new Map(slots.map((slot) => [slot, nothingYet()]));
+    const task: Task = { member, keyspace, exchanged, incomplete: new Set(), queue: [] };
+    await fanOut(slots, SLOTS_AT_ONCE, (slot) => this.#enqueue(task, slot));
+    while (task.queue.length > 0) await this.#askNext(task);
+    await this.#window.drained();
+    for (const slot of task.incomplete) exchanged.delete(slot);
+    return this.#window.isClosed ? new Map() : exchanged;
+  }
+
+  /**
+   * Sends these keys to the member, and fetches those of which the member knows more. Returns the
+   * outcome for each of their slots. Never rejects.
+   */
+  async exchange(
+    member: MemberIndex,
+    keyspace: Keyspace,
+    keys: readonly SlotKey[],
+  ): Promise<ReadonlyMap<Slot, Exchanged>> {
+    const exchanged = new Map(keys.map(({ slot }) => [slot, nothingYet()]));
+    const window = new PacedWindow(IN_FLIGHT_WINDOW);
+    const exchange = new ObjectExchange(this.#context, window);
+    for (const { slot, key } of keys) {
+      if (this.#window.isClosed) break;
+      const difference = { keyspace: keyspace.number, slot, key, weLack: false, theyLack: true };
+      await exchange.begin(member, keyspace, difference, exchanged.get(slot) as Exchanged);
+    }
+    await window.drained();
+    return this.#window.isClosed ? new Map() : exchanged;
+  }
+
+  /** Queues the whole slot, or only its buckets that differ. */
+  async #enqueue({ member, keyspace, queue, incomplete }: Task, slot: Slot): Promise<void> {
+    const { engine, peers, requestMs, digestSeed } = this.#context;
+    const { number } = keyspace;
+    if (engine.countOf(number, slot) <= KEYS_WITHOUT_BUCKETS_MAX) {
+      queue.push({ slot, ...ALL_HASHES });
+      return;
+    }
+    const buckets = await readable(bucketDigests(engine, digestSeed, number, slot));
+    if (buckets === undefined) {
+      incomplete.add(slot);
+      return;
+    }
+    const request = { kind: 'compare-buckets', keyspace: number, slot, buckets } as const;
+    const answer = await answerOf(peers, member, request, requestMs);
+    if (answer.kind !== 'buckets') incomplete.add(slot);
+    else for (const range of bucketRanges(answer.differing)) queue.push({ slot, ...range });
+  }
+
+  /** Sends one message for the first parts of the queue, and repairs what its answer reveals. */
+  async #askNext(task: Task): Promise<void> {
+    const { peers, requestMs } = this.#context;
+    const { member, keyspace, queue } = task;
+    const asked = await this.#dequeue(task);
+    if (asked.length === 0) return;
+    this.#salt = (this.#salt + 1) >>> 0;
+    const salt = this.#salt;
+    const parts = asked.map(({ part, keys, toHash }) => {
+      return {
+        slot: part.slot,
+        fromHash: part.fromHash,
+        toHash,
+        fingerprints: fingerprintsOf(keys, salt),
+      };
+    });
+    const request = { kind: 'compare-keys', keyspace: keyspace.number, salt, parts } as const;
+    const answer = await answerOf(peers, member, request, requestMs);
+    if (answer.kind !== 'keys' || answer.parts.length === 0) {
+      // A refusal concerns only the first part: the other side looked no further.
+      const open = [...asked.map(({ part }) => part), ...queue.splice(0)];
+      const dropped = answer.kind === 'refused' ? open.splice(0, 1) : open.splice(0);
+      for (const { slot } of dropped) task.incomplete.add(slot);
+      queue.push(...open);
+      return;
+    }
+    queue.unshift(...asked.slice(answer.parts.length).map(({ part }) => part));
+    for (const [i, answered] of answer.parts.entries()) {
+      const sent = asked[i];
+      if (sent !== undefined) await this.#repairPart(task, sent, answered);
+    }
+  }
+
+  /**
+   * Takes as many parts from the queue as one message has room for, and reads their keys. The
+   * result is empty only if none of them can be read.
+   */
+  async #dequeue({ keyspace, queue, incomplete }: Task): Promise<AskedPart[]> {
+    const asked: AskedPart[] = [];
+    let keys = 0;
+    while (asked.length < SLOTS_TOGETHER && keys < KEYS_MAX) {
+      const part = queue.shift();
+      if (part === undefined) break;
+      const at = { keyspace: keyspace.number, slot: part.slot };
+      const ours = await readable(slotKeys(this.#context, at, part));
+      if (ours === undefined) incomplete.add(part.slot);
+      else asked.push({ part, ...ours });
+      keys += ours?.keys.length ?? 0;
+    }
+    return asked;
+  }
+
+  async #repairPart(
+    task: Task,
+    { part, keys, toHash }: AskedPart,
+    answered: AnsweredPart,
+  ): Promise<void> {
+    const { digestSeed, replica } = this.#context;
+    const { member, keyspace } = task;
+    const at: SlotAt = { keyspace: keyspace.number, slot: part.slot };
+    const end = Math.min(answered.toHash, toHash);
+    const { found, areAll } = differencesIn({
+      ours: keys.filter(({ hash }) => hash <= end),
+      answer: answered,
+      digestOf: ({ key, version }) => digestOf(digestSeed, { ...at, key }, version.context),
+      absent: replica.objectOf(at, undefined),
+    });
+    if (!areAll || end < part.fromHash) task.incomplete.add(part.slot);
+    for (const difference of found) {
+      const slot = task.exchanged.get(part.slot) as Exchanged;
+      await this.#exchange.begin(member, keyspace, { ...difference, ...at }, slot);
+    }
+    const isOpen = end >= part.fromHash && end < part.toHash;
+    if (isOpen) task.queue.push({ ...part, fromHash: end + 1 });
+  }
+}
+
+/** Undefined if the data is damaged: damage in one slot must not stop the repair of the others. */
+async function readable<T>(reading: Promise<T>): Promise<T | undefined> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    return undefined;
+  }
+}
+
+function nothingYet(): Exchanged {
+  return { keys: 0, bytes: 0, hasAll: true, isInSync: true };
+}
+
+/** The hash ranges of the buckets that differ, or the whole slot if there are many of them. */
+function bucketRanges(differing: number): HashRange[] {
+  const buckets = Array.from({ length: BUCKET_COUNT }, (_, bucket) => bucket);
+  const places = buckets.filter((bucket) => ((differing >>> bucket) & 1) === 1);
+  if (places.length > BUCKETS_APART_MAX) return [ALL_HASHES];
+  return places.map((place) => {
+    const fromHash = place * BUCKET_HASHES;
+    return { fromHash, toHash: fromHash + BUCKET_HASHES - 1 };
+  });
+}
+
+export interface ExchangeCounters {
+  /** Objects sent because the other side lacked writes. */
+  keysSent: number;
+  /** Objects fetched because this node lacked writes. */
+  keysFetched: number;
+}
+
+/** Outcome of the repair of one slot. */
+export interface Exchanged {
+  /** Number of keys that differed. */
+  keys: number;
+  /** Size of the objects sent and fetched. */
+  bytes: number;
+  /** Whether this node has every write that the other side had. */
+  hasAll: boolean;
+  /** Whether both sides have every write of the other. */
+  isInSync: boolean;
+}
+
+/** A slower answer is taken as a sign of load and shrinks the window. */
+const SLOW_MS = 50;
+
+/**
+ * Repairs one key between this node and another member: each side that lacks a write receives the
+ * object of the other and merges it. A `PacedWindow` bounds the number of exchanges in flight.
+ */
+class ObjectExchange {
+  readonly counters: ExchangeCounters = { keysSent: 0, keysFetched: 0 };
+  readonly #context: ReplicationContext;
+  readonly #window: PacedWindow;
+
+  constructor(context: ReplicationContext, window: PacedWindow) {
+    this.#context = context;
+    this.#window = window;
+  }
+
+  /**
+   * Resolves when the exchange has started. `slot` holds the outcome once the window is drained.
+   */
+  async begin(
+    member: MemberIndex,
+    keyspace: Keyspace,
+    difference: KeyDifference & SlotAt,
+    slot: Exchanged,
+  ): Promise<void> {
+    slot.keys += 1;
+    if (difference.weLack) {
+      await this.#window.begin(() => this.#fetch(member, keyspace, difference, slot));
+    }
+    if (difference.theyLack) {
+      await this.#window.begin(() => this.#send(member, keyspace, difference, slot));
+    }
+  }
+
+  /** Never rejects: the next comparison finds whatever failed here. */
+  async #fetch(
+    member: MemberIndex,
+    keyspace: Keyspace,
+    { slot, key }: KeyAt,
+    exchanged: Exchanged,
+  ): Promise<void> {
+    const { peers, requestMs } = this.#context;
+    const at = { keyspace: keyspace.number, slot, key };
+    const answer = await answerOf(peers, member, { ...at, kind: 'read-object' }, requestMs);
+    const isThere = answer.kind === 'object' && answer.object !== undefined;
+    this.#window.adapt(isThere);
+    const object = isThere ? (answer.object as Buffer) : undefined;
+    if (object !== undefined && (await this.#merge(keyspace, at, object))) {
+      exchanged.bytes += object.length;
+      return;
+    }
+    exchanged.hasAll = false;
+    exchanged.isInSync = false;
+  }
+
+  async #merge(keyspace: Keyspace, at: KeyAt, object: Buffer): Promise<boolean> {
+    try {
+      await this.#context.replica.merge(keyspace, at, object);
+      this.counters.keysFetched += 1;
+      return true;
+    } catch {
+      this.#window.adapt(false);
+      return false;
+    }
+  }
+
+  /** Never rejects, for the same reason. */
+  async #send(
+    member: MemberIndex,
+    keyspace: Keyspace,
+    difference: KeyDifference & SlotAt,
+    exchanged: Exchanged,
+  ): Promise<void> {
+    const { clock, peers, replica, requestMs } = this.#context;
+    const { slot, key, weLack } = difference;
+    const at = { keyspace: keyspace.number, slot, key };
+    try {
+      const sent = replica.objectOf(at, await replica.read(keyspace, at));
+      const object = encodeObject(sent);
+      const fromMs = clock.monotonicMs();
+      const request = { ...at, kind: 'store-copy', object } as const;
+      const answer = await answerOf(peers, member, request, requestMs);
+      const isKept = answer.kind === 'stored';
+      this.#window.adapt(isKept && clock.monotonicMs() - fromMs < SLOW_MS);
+      if (!isKept) exchanged.isInSync = false;
+      else this.counters.keysSent += 1;
+      exchanged.bytes += object.length;
+      // A key that was not listed there may be absent because its deletion was purged.
+      const isOutdated = isKept && !weLack && !descends(sent.context, answer.context);
+      if (isOutdated) await this.#fetch(member, keyspace, at, exchanged);
+    } catch {
+      exchanged.isInSync = false;
+      this.#window.adapt(false);
+    }
+  }
+}

@@ -1,0 +1,182 @@
+// Establishes that several replicas agree on slots while clients keep writing to them, without
+// reading the slots. The cost follows the number of writes in flight, not the size of a slot.
+//
+//   1. Each replica takes a snapshot of the digests of the slots (digest-snapshots.ts). Most slots
+//      are equal.
+//   2. For the other slots, each replica lists the keys that have changed since its snapshot. A
+//      write that was in flight changes its key on the replica that lacked it.
+//   3. Each replica reports what these keys contributed to its snapshot. If the snapshots are equal
+//      without them, all other keys were equal.
+//   4. The listed keys that differed then, and still differ, are exchanged.
+//
+// The guarantee for a slot in the result: each replica has every write that any of them had when
+// the comparison began, or knows it to be obsolete. A key was equal on all replicas at moments
+// after the beginning, or it was exchanged afterwards; and a copy never loses knowledge.
+
+import type { Slot } from '../../base/ids.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { type Answer, answerOf } from '../../protocol/cluster-view.ts';
+import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { SlotKey, SnapshotRequest } from '../../protocol/purge-messages.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { DigestSnapshots } from './digest-snapshots.ts';
+import type { Exchanged, SlotRepair } from './slot-repair.ts';
+
+export interface SnapshotDependencies {
+  readonly context: ReplicationContext;
+  readonly snapshots: DigestSnapshots;
+  readonly repair: SlotRepair;
+}
+
+/** The pauses before the attempts at step 2, in which writes in flight arrive. */
+const PAUSES_MS = [2, 20, 150];
+/** A slot with more keys is worth a longer wait for a replica that lags, which saves a scan. */
+export const LARGE_SLOT_KEYS = 1_000;
+const LARGE_SLOT_PAUSE_MS = 800;
+
+/** The digest of a slot on each replica, in the order of the members. */
+type Digests = bigint[];
+
+export class SnapshotComparison {
+  readonly #dependencies: SnapshotDependencies;
+  readonly #keyspace: Keyspace;
+  /** The replicas other than this node. */
+  readonly #others: readonly MemberIndex[];
+  readonly #token: number;
+
+  constructor(
+    dependencies: SnapshotDependencies,
+    keyspace: Keyspace,
+    others: readonly MemberIndex[],
+  ) {
+    this.#dependencies = dependencies;
+    this.#keyspace = keyspace;
+    this.#others = others;
+    this.#token = dependencies.context.random.u32();
+  }
+
+  /** Returns the slots on which the replicas agree. Never rejects. */
+  async run(slots: readonly Slot[]): Promise<Set<Slot>> {
+    if (slots.length === 0 || this.#others.length === 0) return new Set(slots);
+    const { clock, engine } = this.#dependencies.context;
+    const equal = new Set<Slot>();
+    const at = { keyspace: this.#keyspace.number, token: this.#token };
+    const lists = await this.#digests({ ...at, kind: 'snapshot-digests', slots }, slots.length);
+    const differing = new Map<Slot, Digests>();
+    for (const [index, slot] of lists === undefined ? [] : slots.entries()) {
+      const digests = digestsAt(lists as Buffer[], index);
+      if (areEqual(digests)) equal.add(slot);
+      else differing.set(slot, digests);
+    }
+    const uneven: SlotKey[] = [];
+    const excluded = new Set<string>();
+    const isLarge = (slot: Slot) => engine.countOf(at.keyspace, slot) > LARGE_SLOT_KEYS;
+    for (const pauseMs of [...PAUSES_MS, LARGE_SLOT_PAUSE_MS]) {
+      if (differing.size === 0) break;
+      if (pauseMs === LARGE_SLOT_PAUSE_MS && ![...differing.keys()].some(isLarge)) break;
+      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+      const keys = await this.#excludeChanges(differing, excluded);
+      if (keys === undefined) break;
+      uneven.push(...keys);
+      for (const [slot, digests] of differing) {
+        if (!areEqual(digests)) continue;
+        equal.add(slot);
+        differing.delete(slot);
+      }
+    }
+    void this.#askAll({ ...at, kind: 'list-changes', slots: [] });
+    const keys = uneven.filter(({ slot }) => equal.has(slot));
+    for (const slot of await this.#exchange(keys)) equal.delete(slot);
+    return equal;
+  }
+
+  /**
+   * Takes the keys that have changed out of the digests, and adds them to `excluded`. Returns the
+   * keys that must be exchanged; undefined if a replica did not answer.
+   */
+  async #excludeChanges(
+    differing: ReadonlyMap<Slot, Digests>,
+    excluded: Set<string>,
+  ): Promise<SlotKey[] | undefined> {
+    const at = { keyspace: this.#keyspace.number, token: this.#token };
+    const slots = [...differing.keys()];
+    const keys: SlotKey[] = [];
+    for (const answer of await this.#askAll({ ...at, kind: 'list-changes', slots })) {
+      if (answer.kind !== 'changed-keys') return undefined;
+      for (const { slot, key } of answer.keys) {
+        const name = key.toString('latin1');
+        if (excluded.has(name) || !differing.has(slot)) continue;
+        excluded.add(name);
+        keys.push({ slot, key });
+      }
+    }
+    if (keys.length === 0) return keys;
+    const lists = await this.#digests({ ...at, kind: 'digest-keys', keys }, 2 * keys.length);
+    if (lists === undefined) return undefined;
+    return keys.filter(({ slot }, index) => {
+      const inSnapshot = digestsAt(lists, 2 * index);
+      const ofSlot = differing.get(slot) as Digests;
+      for (const [member, digest] of inSnapshot.entries()) (ofSlot[member] as bigint) ^= digest;
+      return !areEqual(inSnapshot) && !areEqual(digestsAt(lists, 2 * index + 1));
+    });
+  }
+
+  /** Returns the slots of the keys that did not reach all replicas. */
+  async #exchange(keys: readonly SlotKey[]): Promise<Set<Slot>> {
+    const slots = [...new Set(keys.map(({ slot }) => slot))];
+    const synced = await syncAll(this.#others, slots, (member, pending) => {
+      const some = new Set(pending);
+      const due = keys.filter(({ slot }) => some.has(slot));
+      return this.#dependencies.repair.exchange(member, this.#keyspace, due);
+    });
+    return new Set(slots).difference(synced);
+  }
+
+  /** The list of each replica; undefined unless all have answered with `count` digests. */
+  async #digests(request: SnapshotRequest, count: number): Promise<Buffer[] | undefined> {
+    const lists = (await this.#askAll(request)).flatMap((answer) => {
+      const isWhole =
+        answer.kind === 'digest-list' && answer.digests.length === count * DIGEST_BYTES;
+      return isWhole ? [answer.digests] : [];
+    });
+    return lists.length > this.#others.length ? lists : undefined;
+  }
+
+  #askAll(request: SnapshotRequest): Promise<Answer[]> {
+    const { context, snapshots } = this.#dependencies;
+    const own = Promise.try(() => snapshots.answer(request)).catch((): Answer => LOST);
+    const ask = (member: MemberIndex) =>
+      answerOf(context.peers, member, request, context.requestMs);
+    return Promise.all([own, ...this.#others.map(ask)]);
+  }
+}
+
+const LOST: Answer = { kind: 'lost', wasSent: true };
+
+/**
+ * Brings this node and all `others` in sync, by repairs between this node and each of them. Returns
+ * the slots for which that succeeded. The first pass collects all writes on this node. The second
+ * pass brings each member what came from the others.
+ */
+export async function syncAll(
+  others: readonly MemberIndex[],
+  slots: readonly Slot[],
+  repair: (member: MemberIndex, slots: readonly Slot[]) => Promise<ReadonlyMap<Slot, Exchanged>>,
+): Promise<Set<Slot>> {
+  let synced = slots;
+  for (const member of others.length > 1 ? [...others, ...others] : others) {
+    if (synced.length === 0) break;
+    const outcomes = await repair(member, synced);
+    synced = synced.filter((slot) => outcomes.get(slot)?.isInSync === true);
+  }
+  return new Set(synced);
+}
+
+function digestsAt(lists: readonly Buffer[], index: number): Digests {
+  return lists.map((list) => list.readBigUInt64BE(index * DIGEST_BYTES));
+}
+
+function areEqual(digests: Digests): boolean {
+  return digests.every((digest) => digest === digests[0]);
+}

@@ -1,0 +1,189 @@
+// Two replicas of one keyspace that share all slots and compare themselves, for tests and the
+// benchmark. Each side has an engine, a replica and a comparison. Their messages are encoded and
+// decoded as on the wire, and counted, but use no socket.
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import type { NodeId } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
+import type { Clock } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Asking, ClusterView, Question } from '../../protocol/cluster-view.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import { readReply, readRequest, writeReply, writeRequest } from '../../protocol/message-codec.ts';
+import type { Reply, Request } from '../../protocol/messages.ts';
+import type { Engine } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { DeadSlots } from '../replica/dead-slots.ts';
+import { ExpiringKeys } from '../replica/expiring-keys.ts';
+import { HintBook } from '../replica/hint-store.ts';
+import { countOwnKeys, listOwnKeys } from '../replica/local-keys.ts';
+import { OwnActor } from '../replica/own-actor.ts';
+import { PurgeWatermarks } from '../replica/purge-watermarks.ts';
+import { RebuildState } from '../replica/rebuild-state.ts';
+import { Replica } from '../replica/replica.ts';
+import { slotsBy, testContext } from '../replica/test-context.ts';
+import { objectReply, refusal, watermarksIn } from '../responder.ts';
+import { Comparison } from './comparison.ts';
+import { copiesFor } from './slot-copier.ts';
+
+const KEYSPACE = DEFAULT_KEYSPACE;
+/** Size of the header and checksum if each message travels in its own frame. */
+export const FRAME_BYTES = 30;
+const REQUEST_MS = 60_000;
+
+/** The messages exchanged between two sides in both directions, by the kind of the request. */
+export class Traffic {
+  readonly bytesByKind = new Map<Request['kind'], number>();
+  messages = 0;
+
+  add(kind: Request['kind'], bytes: number): void {
+    this.messages += 1;
+    this.bytesByKind.set(kind, this.bytesOf(kind) + bytes + FRAME_BYTES);
+  }
+
+  bytesOf(...kinds: readonly Request['kind'][]): number {
+    return kinds.reduce((sum, kind) => sum + (this.bytesByKind.get(kind) ?? 0), 0);
+  }
+
+  get bytes(): number {
+    return this.bytesOf(...this.bytesByKind.keys());
+  }
+}
+
+export class Side {
+  readonly context: ReplicationContext;
+  readonly engine: Engine;
+  readonly replica: Replica;
+  /** Totals over all requests of this side. */
+  traffic = new Traffic();
+  #other: Side | undefined;
+  #comparison: Comparison | undefined;
+
+  constructor(self: MemberIndex, engine: Engine, clock: Clock) {
+    const view = viewOf(self, clock);
+    const ask: Asking['ask'] = (members, question) => this.#ask(members, question);
+    const peers = { ask, supports: () => true };
+    const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers });
+    const dead = new DeadSlots(base);
+    const rebuild = new RebuildState(base);
+    const loaded = {
+      ...base,
+      ...{ dead, rebuild },
+      actor: new OwnActor(engine, self + 1, rebuild),
+      hints: new HintBook(base),
+      watermarks: new PurgeWatermarks(engine, () => undefined, new Set()),
+      expiring: new ExpiringKeys(base, dead),
+    };
+    this.engine = engine;
+    this.replica = new Replica(loaded);
+    this.context = { ...loaded, replica: this.replica };
+  }
+
+  /** Begins a comparison with `other`, which has to meet this side as well. */
+  meet(other: Side): Comparison {
+    this.#other = other;
+    this.#comparison = new Comparison(this.context);
+    return this.#comparison;
+  }
+
+  get comparison(): Comparison {
+    if (this.#comparison === undefined) throw new Error('it has not met the other side');
+    return this.#comparison;
+  }
+
+  async #ask(members: readonly MemberIndex[], { request, onAnswer }: Question) {
+    const other = this.#other as Side;
+    const { kind } = request;
+    const heard = this.#crossed(kind, request, writeRequest, readRequest);
+    const reply = await other.#answer(heard).catch(refusal);
+    for (const member of members) {
+      onAnswer(member, this.#crossed(kind, reply, writeReply, readReply));
+    }
+  }
+
+  #crossed<T>(
+    kind: Request['kind'],
+    value: T,
+    write: (w: ByteWriter, value: T) => void,
+    read: (r: ByteReader) => T,
+  ): T {
+    const w = new ByteWriter();
+    write(w, value);
+    this.traffic.add(kind, w.length);
+    return read(new ByteReader(w.copy()));
+  }
+
+  async #answer(request: Request): Promise<Reply> {
+    const { comparison, replica } = this;
+    switch (request.kind) {
+      case 'compare-digests':
+        return comparison.digestsFor(request);
+      case 'compare-buckets':
+        return comparison.bucketsFor(request);
+      case 'compare-keys':
+        return comparison.keysFor(request);
+      case 'snapshot-digests':
+      case 'list-changes':
+      case 'digest-keys':
+        return comparison.snapshots.answer(request);
+      case 'list-slots':
+        return listOwnKeys(this.context, request);
+      case 'count-keys':
+        return {
+          kind: 'count',
+          count: countOwnKeys(this.context, request.keyspace, SlotSet.ofBits(request.slots)),
+        };
+      case 'read-watermarks':
+        return watermarksIn(this.context, request);
+      case 'copy-slots':
+        return copiesFor(this.context, request);
+      case 'read-object':
+        return objectReply(
+          await replica.read(KEYSPACE, request),
+          replica.objectOf(request, undefined),
+        );
+      case 'store-copy': {
+        const merged = await replica.merge(KEYSPACE, request, request.object);
+        await replica.whenKept(KEYSPACE, merged);
+        return { kind: 'stored', context: merged.context };
+      }
+      default:
+        throw new Error(`nobody asks ${request.kind} here`);
+    }
+  }
+}
+
+function viewOf(self: MemberIndex, clock: Clock): ClusterView {
+  return {
+    ...{ self, epoch: 1, memberCount: 2, otherSide: () => undefined },
+    ...{
+      isFilling: () => false,
+      ledSince: () => 1,
+      isPresent: () => true,
+      isSettled: true,
+      isChanging: false,
+    },
+    isAway: () => false,
+    isOverruled: () => false,
+    refuseOverruled: () => {},
+    keyspace: () => KEYSPACE,
+    twinOf: (number) => number,
+    ...slotsBy(() => [0, 1]),
+    primaries: () => [0, 1],
+    fallbacks: () => [],
+    isAlive: () => true,
+    startedTogether: () => false,
+    hasClients: () => false,
+    isUnknown: () => false,
+    isSlow: () => false,
+    isDiskFull: () => false,
+    isRebuilding: () => false,
+    wallMs: () => clock.wallMs(),
+    erasableMs: () => clock.wallMs(),
+    leader: () => 0,
+    dataCenterOf: () => 'dc1',
+    nodeId: (member) => `a${member}`.repeat(20) as NodeId,
+    nodeNumber: (member) => member + 1,
+    memberNumbered: (number) => number - 1,
+  };
+}

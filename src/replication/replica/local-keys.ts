@@ -1,0 +1,206 @@
+// Lists and counts the keys that this node has in a range of slots. The order is that of
+// key-listing.ts: slot, hash, key. The engine keeps the keys of a slot in the order of their bytes,
+// so each page reads the whole slot and keeps the `count` keys with the least hashes. Slots are
+// small, since there are 16,384 of them. Only a hash tag with very many keys makes a slot large;
+// then each page takes time in proportion to the size of the slot, in small steps.
+
+import { ByteReader } from '../../base/bytes.ts';
+import { crc32 } from '../../base/checksum.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { SlotSet } from '../../base/slot-set.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import type { ObjectVersion } from '../../causality/siblings.ts';
+import type { Clock } from '../../host/host.ts';
+import type { ListedKey, Listing, SlotsRequest } from '../../protocol/messages.ts';
+import type { KeyPosition } from '../../protocol/request.ts';
+import type { Engine, Entry, ScanRange } from '../../storage/engine.ts';
+import type { ReplicationContext } from './context.ts';
+
+const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
+
+/** Limits of one reply, whatever the request asks for: it must fit into a frame between nodes. */
+const COUNT_MAX = 10_000;
+const KEY_BYTES_MAX = 1024 * 1024;
+
+/** After this time the scan lets other work run, in milliseconds. */
+const STEP_MS = 4;
+
+/** Lists the keys that this node has. Keys with the same hash are always on the same page. */
+export async function listOwnKeys(
+  context: ReplicationContext,
+  request: SlotsRequest,
+): Promise<Listing> {
+  const listing = await listEntries(context, request);
+  const toSlot = listing.next?.slot ?? request.toSlot;
+  const listed = { fromSlot: request.from.slot, toSlot };
+  const isRebuilding = context.rebuild.slotsIn(request.keyspace).within(listed).size > 0;
+  return isRebuilding ? { ...listing, isRebuilding } : listing;
+}
+
+async function listEntries(
+  { engine, clock }: ReplicationContext,
+  request: SlotsRequest,
+): Promise<Listing> {
+  const limit = Math.max(1, Math.min(request.count, COUNT_MAX));
+  const entries: ListedKey[] = [];
+  let bytes = 0;
+  for await (const { found, next } of keysBySlot(engine, clock, request, limit)) {
+    for (const candidate of found) {
+      const position = { slot: candidate.entry.slot, hash: candidate.hash };
+      const isFull = entries.length >= limit || bytes >= KEY_BYTES_MAX;
+      if (isFull && !isSame(position, entries.at(-1))) {
+        return { kind: 'listing', entries, next: position };
+      }
+      entries.push(listedKey(candidate));
+      bytes += candidate.entry.key.length;
+    }
+    if (next !== undefined) return { kind: 'listing', entries, next };
+  }
+  return { kind: 'listing', entries, next: undefined };
+}
+
+interface Candidate {
+  readonly hash: number;
+  readonly entry: Entry;
+}
+
+interface SlotKeys {
+  /** The keys with the least hashes, from the start of the request on, in order. */
+  readonly found: readonly Candidate[];
+  /** Where the first omitted key is; undefined if none was omitted. */
+  readonly next: KeyPosition | undefined;
+}
+
+/** Yields the keys slot by slot, without empty slots. */
+async function* keysBySlot(
+  engine: Engine,
+  clock: Clock,
+  request: SlotsRequest,
+  limit: number,
+): AsyncGenerator<SlotKeys> {
+  const { keyspace, from, toSlot } = request;
+  let range: ScanRange | undefined = { keyspace, fromSlot: from.slot, toSlot };
+  let least: LeastHashes | undefined;
+  let steppedMs = clock.monotonicMs();
+  while (range !== undefined) {
+    const page = await engine.scan(range, PAGE);
+    for (const entry of page.entries) {
+      if (least?.slot !== entry.slot) {
+        if (least !== undefined) yield least.keys();
+        least = new LeastHashes(entry.slot, limit);
+      }
+      const hash = crc32(entry.key);
+      if (entry.slot !== from.slot || hash >= from.hash) least.add({ hash, entry });
+    }
+    range = page.next;
+    if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
+    await new Promise<void>((resolve) => clock.after(0, resolve));
+    steppedMs = clock.monotonicMs();
+  }
+  if (least !== undefined) yield least.keys();
+}
+
+/** Keeps the keys of a slot with the least hashes. Keys with equal hashes stay together. */
+class LeastHashes {
+  readonly slot: Entry['slot'];
+  readonly #limit: number;
+  #candidates: Candidate[] = [];
+  /** The least hash that was dropped. */
+  #leastLeftOut = Number.POSITIVE_INFINITY;
+
+  constructor(slot: Entry['slot'], limit: number) {
+    this.slot = slot;
+    this.#limit = limit;
+  }
+
+  add(candidate: Candidate): void {
+    if (candidate.hash >= this.#leastLeftOut) return;
+    this.#candidates.push(candidate);
+    if (this.#candidates.length > 4 * this.#limit) this.#trim();
+  }
+
+  keys(): SlotKeys {
+    this.#trim();
+    const hash = this.#leastLeftOut;
+    const next = hash === Number.POSITIVE_INFINITY ? undefined : { slot: this.slot, hash };
+    return { found: this.#candidates, next };
+  }
+
+  #trim(): void {
+    const sorted = this.#candidates.sort(byHash);
+    let kept = Math.min(this.#limit, sorted.length);
+    while (kept < sorted.length && sorted[kept]?.hash === sorted[kept - 1]?.hash) kept += 1;
+    const leftOut = sorted[kept];
+    if (leftOut === undefined) return;
+    this.#leastLeftOut = leftOut.hash;
+    this.#candidates = sorted.slice(0, kept);
+  }
+}
+
+function listedKey({ hash, entry }: Candidate): ListedKey {
+  const version = readVersion(new ByteReader(entry.value));
+  return { slot: entry.slot, hash, key: entry.key, version };
+}
+
+function byHash(a: Candidate, b: Candidate): number {
+  return a.hash - b.hash || Buffer.compare(a.entry.key, b.entry.key);
+}
+
+function isSame(a: KeyPosition, b: KeyPosition | undefined): boolean {
+  return b !== undefined && a.slot === b.slot && a.hash === b.hash;
+}
+
+/** Number of live keys in these slots. */
+export function countOwnKeys(
+  { engine, expiring }: ReplicationContext,
+  keyspace: KeyspaceNumber,
+  slots: SlotSet,
+): number {
+  if (engine.digests(keyspace) === undefined) return 0;
+  let sum = -expiring.expiredIn(keyspace, slots);
+  for (const { fromSlot, toSlot } of slots.spans()) {
+    for (let slot = fromSlot; slot <= toSlot; slot++) sum += engine.countOf(keyspace, slot);
+  }
+  return Math.max(0, sum);
+}
+
+export interface KeyVersions {
+  readonly key: Buffer;
+  /** The version of each listing, by index; undefined if it lacks the key. */
+  readonly versions: (ObjectVersion | undefined)[];
+}
+
+/** Combines the listings of several replicas: every key before `end` that any of them has. */
+export function versionsByKey(
+  listings: readonly Listing[],
+  end: KeyPosition | undefined,
+): KeyVersions[] {
+  const found = new Map<string, KeyVersions>();
+  for (const [place, listing] of listings.entries()) {
+    for (const entry of listing.entries) {
+      if (end !== undefined && !isBefore(entry, end)) break;
+      const name = entry.key.toString('latin1');
+      let known = found.get(name);
+      if (known === undefined) {
+        const versions = new Array<ObjectVersion | undefined>(listings.length).fill(undefined);
+        known = { key: entry.key, versions };
+        found.set(name, known);
+      }
+      known.versions[place] = entry.version;
+    }
+  }
+  return [...found.values()];
+}
+
+/** The position up to which all listings are complete; undefined if all are complete to the end. */
+export function commonEnd(listings: readonly Listing[]): KeyPosition | undefined {
+  let first: KeyPosition | undefined;
+  for (const { next } of listings) {
+    if (next !== undefined && (first === undefined || isBefore(next, first))) first = next;
+  }
+  return first;
+}
+
+export function isBefore(a: KeyPosition, b: KeyPosition): boolean {
+  return a.slot < b.slot || (a.slot === b.slot && a.hash < b.hash);
+}

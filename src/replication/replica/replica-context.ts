@@ -1,0 +1,21 @@
+// The base context with the state that a node has loaded from its data directory.
+
+import type { BaseContext } from './base-context.ts';
+import type { DeadSlots } from './dead-slots.ts';
+import type { ExpiringKeys } from './expiring-keys.ts';
+import type { HintBook } from './hint-store.ts';
+import type { OwnActor } from './own-actor.ts';
+import type { PurgeWatermarks } from './purge-watermarks.ts';
+import type { RebuildState } from './rebuild-state.ts';
+import type { TermBook } from './term-store.ts';
+
+/** With what the node remembers beside its copies, as loaded from its disk. */
+export interface ReplicaContext extends BaseContext {
+  readonly hints: HintBook;
+  readonly watermarks: PurgeWatermarks;
+  readonly dead: DeadSlots;
+  readonly expiring: ExpiringKeys;
+  readonly rebuild: RebuildState;
+  readonly terms: TermBook;
+  readonly actor: OwnActor;
+}

@@ -1,0 +1,109 @@
+// The terms that this node has promised to the leaders of slots in linearizable keyspaces. Who has
+// promised a term keeps nothing more of earlier ones, also after a restart: so the promise is
+// durable before anybody hears of it.
+//
+//   keyspace 255, slot;  key: 06 | u8 keyspace   value: varint term
+//
+// The hybrid time of a write in these keyspaces names its term and its number in that term, so the
+// greatest one is the last. Clients may use it as a fencing token. A term begins with the wall
+// clock if that is later than all terms before: so these times still tell about when something was
+// written, and nothing depends on whether the clock is right.
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { fromMillis, type HybridTime } from '../../causality/hybrid-clock.ts';
+import { latestOf, type ObjectVersion } from '../../causality/siblings.ts';
+import type { SlotAt } from '../../protocol/addressing.ts';
+import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { Engine, Entry } from '../../storage/engine.ts';
+import type { Put } from '../../storage/engine-key.ts';
+
+const RECORD = 6;
+
+/** As many as there are hybrid times in 16 seconds. */
+export const WRITES_PER_TERM = 2 ** 25;
+
+/** The term that would begin at this time of the wall clock. */
+export function termAt(wallMs: number): number {
+  return Math.floor(fromMillis(wallMs) / WRITES_PER_TERM);
+}
+
+export function timeIn(term: number, write: number): HybridTime {
+  return term * WRITES_PER_TERM + write;
+}
+
+/** The term of a write with this time. */
+export function termIn(time: HybridTime): number {
+  return Math.floor(time / WRITES_PER_TERM);
+}
+
+/** The term in which the object was written; 0 if it has no sibling. */
+export function termOf(object: ObjectVersion): number {
+  return termIn(latestOf(object)?.time ?? 0);
+}
+
+interface Promised extends SlotAt {
+  term: number;
+  /** Of the write that made it durable. */
+  sequence: number;
+}
+
+export class TermBook {
+  readonly #engine: Engine;
+  /** By keyspace, then by slot. */
+  readonly #promised: Map<number, Promised>[] = [];
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  /** The latest term that this node has promised; 0 if there is none. */
+  promised({ keyspace, slot }: SlotAt): number {
+    return this.#promised[keyspace]?.get(slot)?.term ?? 0;
+  }
+
+  /** All promises in the keyspace. */
+  in(keyspace: KeyspaceNumber): Iterable<Readonly<Promised>> {
+    return this.#promised[keyspace]?.values() ?? [];
+  }
+
+  /**
+   * Promises the term, unless that or a later one was promised. Resolves when it is durable. Throws
+   * or rejects as Engine.write.
+   */
+  promise({ keyspace, slot }: SlotAt, term: number): MaybePromise<void> {
+    const slots = (this.#promised[keyspace] ??= new Map());
+    let known = slots.get(slot);
+    if (known === undefined || known.term < term) {
+      const put = putOf({ keyspace, slot, term }, known === undefined);
+      const { sequence } = this.#engine.write([put], 0, 'upkeep');
+      known = { keyspace, slot, term, sequence };
+      slots.set(slot, known);
+    }
+    const { sequence } = known;
+    if (sequence > this.#engine.durableSequence()) return this.#engine.whenDurable(sequence);
+  }
+
+  /** Loads a record from before the start. Others of its keyspace are left alone. */
+  load({ slot, key, value, sequence }: Entry): void {
+    const r = new ByteReader(key);
+    if (r.u8() !== RECORD) return;
+    const keyspace = r.u8() as KeyspaceNumber;
+    const term = new ByteReader(value).varint();
+    (this.#promised[keyspace] ??= new Map()).set(slot, { keyspace, slot, term, sequence });
+  }
+
+  /** All records, for writing them anew. */
+  records(): Put[] {
+    return this.#promised.flatMap((slots) => [...slots.values()].map((each) => putOf(each, true)));
+  }
+}
+
+function putOf({ keyspace, slot, term }: Omit<Promised, 'sequence'>, isFirst: boolean): Put {
+  const w = new ByteWriter(8);
+  w.varint(term);
+  const key = Buffer.from([RECORD, keyspace]);
+  const growth = isFirst ? 1 : 0;
+  return { kind: 'put', keyspace: PURGE_KEYSPACE, slot, key, value: w.view(), growth };
+}

@@ -1,0 +1,38 @@
+// A context for tests of single parts.
+
+import { SlotSet } from '../../base/slot-set.ts';
+import type { Clock } from '../../host/host.ts';
+import { nodeClock } from '../../host/node-clock.ts';
+import { silentLog } from '../../host/node-log.ts';
+import { nodeRandom } from '../../host/node-random.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import { Admission } from '../load/admission.ts';
+import { SlotTraffic } from '../load/slot-traffic.ts';
+import type { ReplicationContext } from './context.ts';
+
+/** What is not in `own` and has no default is undefined: the part under test must not use it. */
+export function testContext(
+  own: {
+    readonly [Name in keyof ReplicationContext]?: Partial<ReplicationContext[Name]>;
+  },
+): ReplicationContext {
+  const clock = (own.clock ?? nodeClock()) as Clock;
+  const counters = { admission: new Admission(clock), traffic: new SlotTraffic() };
+  const machine = { clock, log: silentLog, random: nodeRandom(), ...counters };
+  const settings = { keyspaces: [DEFAULT_KEYSPACE], requestMs: 1_000, digestSeed: 7 };
+  return { ...machine, ...settings, ...own } as ReplicationContext;
+}
+
+/** What a view says of the slots of members, for any function that names their holders. */
+export function slotsBy(
+  holders: ClusterView['holders'],
+): Pick<ClusterView, 'holders' | 'heldBy' | 'slotsWhere'> {
+  const slotsWhere: ClusterView['slotsWhere'] = (isMeant) =>
+    SlotSet.of([...SlotSet.ALL].filter(isMeant));
+  return {
+    holders,
+    slotsWhere,
+    heldBy: (keyspace, member) => slotsWhere((slot) => holders(keyspace, slot).includes(member)),
+  };
+}

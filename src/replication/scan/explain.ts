@@ -1,0 +1,168 @@
+// Explains to an operator what each replica of a key has, and why a read returns what it returns.
+// It asks all replicas and needs no quorum: a replica that does not answer in time is reported as
+// silent.
+
+import { KvorumError, messageOf } from '../../base/errors.ts';
+import { compareDots, type Dot } from '../../causality/dot.ts';
+import { isLive, keepLatest, mergeObjects, type ObjectVersion } from '../../causality/siblings.ts';
+import type { SiblingFacts } from '../../causality/stored-object.ts';
+import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import { type Answer, answerOf } from '../../protocol/cluster-view.ts';
+import type { ConflictRule, Keyspace } from '../../protocol/keyspace.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+
+export interface ReplicaReport {
+  readonly member: MemberIndex;
+  /**
+   * `has`: it has `version`. `has-nothing`: it has no sibling, at most the context of replaced
+   * ones. `refuses`: `why` has the reason.
+   */
+  readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
+  readonly version: ObjectVersion | undefined;
+  readonly why: string | undefined;
+}
+
+export interface KeyExplanation {
+  /** The primaries, in the order of the preference list. */
+  readonly reports: readonly ReplicaReport[];
+  /** Fallbacks that store the key for absent primaries. */
+  readonly fallbacks: readonly ReplicaReport[];
+  /** Primaries for which this node has a hint: they lack its copy and get it when they are back. */
+  readonly hinted: readonly MemberIndex[];
+  readonly verdicts: readonly Verdict[];
+}
+
+/** Never rejects. Takes at most the time limit of a request. */
+export async function explainKey(
+  context: ReplicationContext,
+  keyspace: Keyspace,
+  at: KeyAt,
+): Promise<KeyExplanation> {
+  const { view } = context;
+  const primaries = view.primaries(keyspace, at.slot);
+  const asked = (members: readonly MemberIndex[]) => {
+    return Promise.all(
+      members.map((member) => {
+        return member === view.self
+          ? ownReport(context, keyspace, at)
+          : reportOf(context, member, at);
+      }),
+    );
+  };
+  const [reports, others, hinted] = await Promise.all([
+    asked(primaries),
+    asked(view.fallbacks(keyspace, at.slot).filter((member) => view.isAlive(member))),
+    hintedFrom(context, primaries, at),
+  ]);
+  const fallbacks = others.filter(({ state }) => state === 'has');
+  const versions = [...reports, ...fallbacks].flatMap(({ version }) => version ?? []);
+  const fates = verdicts(versions, keyspace.conflictRule, view.wallMs());
+  return { reports, fallbacks, hinted, verdicts: fates };
+}
+
+async function hintedFrom(
+  { hints, view }: ReplicationContext,
+  primaries: readonly MemberIndex[],
+  at: KeyAt,
+): Promise<MemberIndex[]> {
+  const hinted: MemberIndex[] = [];
+  try {
+    for (const member of primaries) {
+      if ((await hints.sequenceOf(view.nodeNumber(member), at)) > 0) hinted.push(member);
+    }
+  } catch (error) {
+    // If the disk cannot be read, the report of this node says so.
+    if (!(error instanceof KvorumError)) throw error;
+  }
+  return hinted;
+}
+
+async function ownReport(
+  { view, replica }: ReplicationContext,
+  keyspace: Keyspace,
+  at: KeyAt,
+): Promise<ReplicaReport> {
+  const member = view.self;
+  try {
+    const bytes = await replica.read(keyspace, at);
+    return report(member, replica.objectOf(at, bytes));
+  } catch (error) {
+    return { member, state: 'refuses', version: undefined, why: messageOf(error) };
+  }
+}
+
+async function reportOf(
+  { peers, requestMs }: ReplicationContext,
+  member: MemberIndex,
+  at: KeyAt,
+): Promise<ReplicaReport> {
+  return reportFromAnswer(
+    member,
+    await answerOf(peers, member, { ...at, kind: 'read-version' }, requestMs),
+  );
+}
+
+function reportFromAnswer(member: MemberIndex, answer: Answer): ReplicaReport {
+  if (answer.kind === 'version') return report(member, answer.version);
+  const why = answer.kind === 'refused' ? answer.why : undefined;
+  return { member, state: why === undefined ? 'silent' : 'refuses', version: undefined, why };
+}
+
+function report(member: MemberIndex, version: ObjectVersion | undefined): ReplicaReport {
+  const hasNothing = version === undefined || version.siblings.length === 0;
+  return { member, state: hasNothing ? 'has-nothing' : 'has', version, why: undefined };
+}
+
+/**
+ * What becomes of a write when the copies of all replicas are merged. `answered`: a read returns
+ * it. `deleted`, `expired`: it is there, but has no live value. `replaced`: a replica that knew it
+ * has a later write instead. `older`: it is concurrent with the winner, which has a later hybrid
+ * time.
+ */
+export type Fate = 'answered' | 'deleted' | 'expired' | 'replaced' | 'older';
+
+/** A write that at least one replica still has. */
+export interface Verdict {
+  readonly sibling: SiblingFacts;
+  readonly fate: Fate;
+}
+
+/** `versions`: those of all replicas that have one. The result is ordered by dot. */
+export function verdicts(
+  versions: readonly ObjectVersion[],
+  rule: ConflictRule,
+  nowMs: number,
+): Verdict[] {
+  const merged = mergedVersion(versions);
+  const kept = rule === 'latest' ? keepLatest(merged) : merged;
+  return allSiblings(versions).map((sibling) => {
+    const { dot } = sibling;
+    if (has(kept, dot)) return { sibling, fate: fateOfKept(sibling, nowMs) };
+    const isReplaced = versions.some((each) => covers(each.context, dot) && !has(each, dot));
+    return { sibling, fate: isReplaced && !has(merged, dot) ? 'replaced' : 'older' };
+  });
+}
+
+export function mergedVersion(versions: readonly ObjectVersion[]): ObjectVersion {
+  const empty: ObjectVersion = { context: EMPTY_VECTOR, siblings: [] };
+  return versions.reduce<ObjectVersion>((all, each) => mergeObjects(all, each), empty);
+}
+
+function fateOfKept(sibling: SiblingFacts, nowMs: number): Fate {
+  if (sibling.isTombstone) return 'deleted';
+  return isLive(sibling, nowMs) ? 'answered' : 'expired';
+}
+
+function has({ siblings }: ObjectVersion, dot: Dot): boolean {
+  return siblings.some((each) => compareDots(each.dot, dot) === 0);
+}
+
+/** The siblings of all versions, without duplicates. */
+function allSiblings(versions: readonly ObjectVersion[]): SiblingFacts[] {
+  const byDot = new Map<string, SiblingFacts>();
+  for (const { siblings } of versions) {
+    for (const each of siblings) byDot.set(`${each.dot.actor}:${each.dot.counter}`, each);
+  }
+  return [...byDot.values()].sort((a, b) => compareDots(a.dot, b.dot));
+}

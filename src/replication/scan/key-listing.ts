@@ -1,0 +1,295 @@
+// Lists the keys of the whole cluster page by page, for SCAN, KEYS and FLUSHDB. Keys are ordered by
+// slot, then by hash, then by key. A position in this order fits into 64 bits and means the same on
+// every replica. A key that exists from the first page to the last is returned exactly once,
+// whatever is written meanwhile.
+//
+// A page covers slots with the same primaries. It asks as many replicas as a read would and
+// merges their versions, so that it lists exactly the keys that a quorum read would find.
+
+import { assert } from '../../base/assert.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { SlotSet } from '../../base/slot-set.ts';
+import { isLive, mergeObjects } from '../../causality/siblings.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { type Answer, type ClusterView, localFirst } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { CountRequest, Listing, SlotsRequest } from '../../protocol/messages.ts';
+import {
+  counts,
+  mayCountRebuilding,
+  type QuorumRequirement,
+  requirementOf,
+} from '../../protocol/quorum-requirement.ts';
+import type {
+  GetRequest,
+  KeyPage,
+  KeyPosition,
+  ListRequest,
+  NoAnswer,
+} from '../../protocol/request.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Expiring } from '../replica/expiring-keys.ts';
+import {
+  commonEnd,
+  countOwnKeys,
+  isBefore,
+  type KeyVersions,
+  listOwnKeys,
+  versionsByKey,
+} from '../replica/local-keys.ts';
+
+/** Maximum number of ranges that one page reads if they turn out to be empty. */
+const RANGES_MAX = 32;
+
+/** Whether a read finds the key; true if the read fails. */
+type IsThere = (request: GetRequest) => Promise<boolean>;
+
+/** Returns the keys found so far if the time limit passes. */
+export async function listKeys(
+  context: ReplicationContext,
+  request: ListRequest,
+  isThere: IsThere,
+): Promise<KeyPage> {
+  const { view } = context;
+  const deadlineMs = context.clock.monotonicMs() + context.requestMs;
+  const keys: Buffer[] = [];
+  let from: KeyPosition | undefined = request.from;
+  for (let tries = 0; tries < RANGES_MAX && from !== undefined; tries++) {
+    if (keys.length >= request.count) break;
+    const count = request.count - keys.length;
+    // While the number of nodes changes, R may differ between slots.
+    const keyspace = view.keyspace(request.keyspace, from.slot);
+    const range = await listRange(context, keyspace, { from, count, deadlineMs, isThere });
+    if (range.kind === 'no-answer') {
+      if (tries === 0) return range;
+      break;
+    }
+    assert(range.next === undefined || isBefore(from, range.next), 'a page makes progress');
+    keys.push(...range.keys);
+    from = range.next;
+  }
+  return { kind: 'page', keys, next: from };
+}
+
+/** Counts the live keys, each slot on its first live primary. Throws NO_ANSWER. */
+export async function countKeys(
+  context: ReplicationContext,
+  keyspace: KeyspaceNumber,
+): Promise<number> {
+  const { view } = context;
+  let total = 0;
+  const asked: ReturnType<typeof askEach>[] = [];
+  for (const [leader, slots] of slotsByLeader(context, keyspace)) {
+    if (leader === view.self) total += countOwnKeys(context, keyspace, slots);
+    else {
+      const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
+      asked.push(askEach(context, [leader], request));
+    }
+  }
+  for (const answer of (await Promise.all(asked)).flatMap((each) => [...each.values()])) {
+    if (answer.kind !== 'count') throw noCount('a node that seems alive did not answer');
+    total += answer.count;
+  }
+  return total;
+}
+
+/** The live keys in slots of which this node is the first live primary, and those that expire. */
+export interface OwnFigures {
+  readonly number: KeyspaceNumber;
+  readonly keys: number;
+  readonly expiring: Expiring;
+}
+
+/** The key counts of this node for INFO. Each key counts on one node only. */
+export interface KeyFigures {
+  /** Keyspaces to which this node has written anything. */
+  readonly keyspaces: readonly OwnFigures[];
+  /** Number of keys that have expired since the node started. */
+  readonly expired: number;
+}
+
+export function keyFigures(context: ReplicationContext): KeyFigures {
+  const own = context.keyspaces.flatMap((keyspace) => ownFigures(context, keyspace) ?? []);
+  return { keyspaces: own, expired: context.expiring.expired };
+}
+
+function ownFigures(context: ReplicationContext, keyspace: Keyspace): OwnFigures | undefined {
+  const { engine, expiring, view } = context;
+  const { number } = keyspace;
+  if (engine.digests(number) === undefined) return undefined;
+  const slots = view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self);
+  const keys = countOwnKeys(context, number, slots);
+  return { number, keys, expiring: expiring.expiringIn(number) };
+}
+
+/** For each node, the slots of which it is the first live primary. */
+function slotsByLeader(
+  context: ReplicationContext,
+  number: KeyspaceNumber,
+): Map<MemberIndex, SlotSet> {
+  const { view } = context;
+  const keyspace = view.keyspace(number);
+  const led = new Map<MemberIndex, SlotSet>();
+  const ledBy = (member?: MemberIndex) =>
+    view.slotsWhere((slot) => view.leader(keyspace, slot) === member);
+  const [unled] = ledBy(undefined);
+  if (unled !== undefined) throw noCount(`no node that holds slot ${unled} is alive`);
+  for (let member = 0; member < view.memberCount; member++) {
+    const slots = ledBy(member);
+    if (slots.size > 0) led.set(member, slots);
+  }
+  return led;
+}
+
+interface PageRange {
+  readonly from: KeyPosition;
+  readonly count: number;
+  readonly deadlineMs: number;
+  readonly isThere: IsThere;
+}
+
+async function listRange(
+  context: ReplicationContext,
+  keyspace: Keyspace,
+  { from, count, deadlineMs, isThere }: PageRange,
+): Promise<KeyPage> {
+  const { view } = context;
+  const { number, r: level } = keyspace;
+  const need = requirementOf(keyspace, { letter: 'R', level, home: view.dataCenterOf(view.self) });
+  const primaries = view.primaries(keyspace, from.slot);
+  const toSlot = rangeEnd(view, keyspace, from.slot, primaries);
+  const request: SlotsRequest = { kind: 'list-slots', keyspace: number, from, toSlot, count };
+  const listings = await ownAndOthers(context, primaries, { need, request, deadlineMs });
+  if ('kind' in listings) return listings;
+  const end = commonEnd(listings);
+  const nowMs = view.wallMs();
+  const keys = await liveKeys(versionsByKey(listings, end), nowMs, (key) => {
+    return isThere({ keyspace: number, key });
+  });
+  const after = toSlot + 1 < SLOT_COUNT ? { slot: (toSlot + 1) as Slot, hash: 0 } : undefined;
+  return { kind: 'page', keys, next: end ?? after };
+}
+
+/** The last slot of the range from `slot` on that has the same primaries, in whatever order. */
+function rangeEnd(
+  view: ClusterView,
+  keyspace: Keyspace,
+  slot: Slot,
+  primaries: readonly MemberIndex[],
+): Slot {
+  let end: number = slot;
+  while (end + 1 < SLOT_COUNT) {
+    const next = view.primaries(keyspace, (end + 1) as Slot);
+    const isSame = next === primaries || areSame(next, primaries);
+    if (!isSame) break;
+    end += 1;
+  }
+  return end as Slot;
+}
+
+function areSame(some: readonly MemberIndex[], others: readonly MemberIndex[]): boolean {
+  return some.length === others.length && some.every((member) => others.includes(member));
+}
+
+interface Wanted {
+  readonly need: QuorumRequirement;
+  readonly request: SlotsRequest;
+  readonly deadlineMs: number;
+}
+
+/**
+ * Collects the listing of this node and then those of other members, local ones first, until every
+ * share of the requirement is met.
+ */
+async function ownAndOthers(
+  context: ReplicationContext,
+  primaries: readonly MemberIndex[],
+  { need, request, deadlineMs }: Wanted,
+): Promise<Listing[] | NoAnswer> {
+  const { view } = context;
+  const held = new Map<MemberIndex, Listing>();
+  if (primaries.includes(view.self)) {
+    const own = await ownListing(context, request);
+    if (own !== undefined) held.set(view.self, own);
+  }
+  const inOrder = localFirst(view, primaries);
+  const isCounted = (member: MemberIndex) => held.get(member)?.isRebuilding === undefined;
+  for (const share of need) {
+    const there = inOrder.filter((member) => counts(share, view, member));
+    const waiting = there.filter((member) => member !== view.self && view.isAlive(member));
+    const got = () => there.filter((member) => held.has(member) && isCounted(member)).length;
+    while (got() < share.needed && waiting.length > 0) {
+      const members = waiting.splice(0, share.needed - got());
+      const budgetMs = deadlineMs - context.clock.monotonicMs();
+      for (const [member, answer] of await askEach(context, members, request, budgetMs)) {
+        if (answer.kind === 'listing') held.set(member, answer);
+      }
+    }
+    if (got() >= share.needed) continue;
+    const rebuilding = [...held.keys()].filter((member) => !isCounted(member)).length;
+    const keyspace = view.keyspace(request.keyspace, request.from.slot);
+    // Replicas that are being rebuilt count under the same conditions as in
+    // quorum/quorum-reader.ts.
+    const areAllHere = there.every((member) => held.has(member));
+    if (areAllHere || mayCountRebuilding(rebuilding, keyspace)) continue;
+    const noAnswer = { kind: 'no-answer', ...share, got: got() } as const;
+    return rebuilding > 0 ? { ...noAnswer, isRebuilding: true } : noAnswer;
+  }
+  return [...held.values()];
+}
+
+/** Undefined if the disk cannot be read. Other replicas must then answer. */
+async function ownListing(
+  context: ReplicationContext,
+  request: SlotsRequest,
+): Promise<Listing | undefined> {
+  try {
+    return await listOwnKeys(context, request);
+  } catch (error) {
+    if (error instanceof KvorumError) return undefined;
+    throw error;
+  }
+}
+
+function askEach(
+  context: ReplicationContext,
+  members: readonly MemberIndex[],
+  request: SlotsRequest | CountRequest,
+  budgetMs = context.requestMs,
+): Promise<ReadonlyMap<MemberIndex, Answer>> {
+  const answers = new Map<MemberIndex, Answer>();
+  return new Promise((resolve) => {
+    const onAnswer = (member: MemberIndex, answer: Answer) => {
+      answers.set(member, answer);
+      if (answers.size === members.length) resolve(answers);
+    };
+    context.peers.ask(members, { request, budgetMs, onAnswer });
+  });
+}
+
+/**
+ * The keys that have a live value. If some of the replicas lack a key, it may have been deleted and
+ * its tombstone erased there. Only a read can decide this, and it also repairs the stale replicas.
+ */
+async function liveKeys(
+  found: readonly KeyVersions[],
+  nowMs: number,
+  isThere: (key: Buffer) => Promise<boolean>,
+): Promise<Buffer[]> {
+  const are = await Promise.all(
+    found.map(({ key, versions }) => {
+      const known = versions.filter((version) => version !== undefined);
+      const merged = known.reduce((one, other) => mergeObjects(one, other));
+      const isAlive = merged.siblings.some((sibling) => isLive(sibling, nowMs));
+      if (!isAlive || known.length === versions.length) return isAlive;
+      return isThere(key);
+    }),
+  );
+  return found.filter((_, place) => are[place]).map(({ key }) => key);
+}
+
+function noCount(why: string): KvorumError {
+  const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
+  return new KvorumError('NO_ANSWER', `the keys cannot be counted: ${why}`, fix);
+}

@@ -1,0 +1,333 @@
+// Reads whole slots as quorum reads would find each of their keys: for backups, and to compare a
+// backup with what a cluster has. Every write that was acknowledged before is in the result.
+//
+//   digests of the slot from its live primaries → all equal: the copy of one of them
+//                                               → else: the copies of all, merged key by key
+//
+// As a rule only slots that are being written differ. A copy may be read after its digest was told:
+// it has got more since then, and never loses an acknowledged write. Only a slot that has moved
+// away is dropped, and then another topology holds.
+
+import { ByteWriter } from '../../base/bytes.ts';
+import { hasCode, KvorumError } from '../../base/errors.ts';
+import { fanOut } from '../../base/fan-out.ts';
+import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
+import { EMPTY_OBJECT, isLive, mergeObjects } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
+import { DIGEST_BYTES, DigestSum } from '../../protocol/hash-tree.ts';
+import { resolved } from '../../protocol/keyspace.ts';
+import type { CopiesReply, CopyPosition } from '../../protocol/messages.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Ask } from '../tombstone-gc/purge-round.ts';
+import { writePart } from './slot-part.ts';
+import { SlotSurvey, type SlotVerdict } from './slot-survey.ts';
+
+export interface CopiesPage {
+  /** Encoded by writePart(). */
+  readonly parts: Buffer;
+  /** Where the next page begins; undefined if all slots are complete. */
+  readonly next: CopyPosition | undefined;
+}
+
+export interface CopiesRequest {
+  readonly keyspace: KeyspaceNumber;
+  /** Ascending. */
+  readonly slots: readonly Slot[];
+  /** `next` of the page before. */
+  readonly from?: CopyPosition | undefined;
+}
+
+/** Consecutive slots that are read from the same members. */
+interface Stretch extends SlotVerdict {
+  readonly keyspace: KeyspaceNumber;
+  readonly start: CopyPosition;
+  /** Inclusive. */
+  readonly toSlot: Slot;
+}
+
+type Copies = Pick<CopiesReply, 'items' | 'next'>;
+
+/** Size of a page, apart from its last object. */
+const PAGE_BYTES = 1024 * 1024;
+/** Slots whose digests are asked for at once. */
+const SURVEY_SLOTS = 256;
+/** Keys that are merged at once. */
+const KEYS_AT_ONCE = 64;
+/** Stands for a slot whose replicas differ. */
+const DIFFERENT = 2n ** 64n - 1n;
+const NOTHING: Copies = { items: Buffer.alloc(0), next: undefined };
+
+export class QuorumCopies {
+  readonly #context: ReplicationContext;
+  readonly #ask: Ask;
+  readonly #sum = new DigestSum();
+  readonly #plain = new PlainObject();
+
+  constructor(context: ReplicationContext, ask: Ask) {
+    this.#context = context;
+    this.#ask = ask;
+  }
+
+  /**
+   * The digests of all slots, 8 bytes each: 0 if a slot is empty; all ones if its replicas differ,
+   * or if too few of them answer.
+   */
+  async digests(keyspace: KeyspaceNumber): Promise<Buffer> {
+    const survey = await this.#survey({ keyspace, ...ALL_SLOTS });
+    const digests = Buffer.alloc(SLOT_COUNT * DIGEST_BYTES);
+    for (let slot = ALL_SLOTS.fromSlot; slot < SLOT_COUNT; slot++) {
+      const verdict = survey.verdictOn(slot);
+      const digest = verdict instanceof KvorumError ? undefined : verdict.digest;
+      digests.writeBigUInt64BE(digest ?? DIFFERENT, slot * DIGEST_BYTES);
+    }
+    return digests;
+  }
+
+  /** Rejects with NO_ANSWER, or with the error of a replica. */
+  async page({ keyspace, slots, from }: CopiesRequest): Promise<CopiesPage> {
+    const w = new ByteWriter(PAGE_BYTES);
+    const wanted = from === undefined ? slots : slots.filter((slot) => slot >= from.slot);
+    let next = from !== undefined && from.slot === wanted[0] ? from : startOf(wanted[0]);
+    let place = 0;
+    while (next !== undefined && w.length < PAGE_BYTES) {
+      const first = next.slot;
+      const end = wanted.findIndex((slot) => slot >= first + SURVEY_SLOTS);
+      const near = wanted.slice(place, end === -1 ? undefined : end);
+      next = await this.#addSlots(w, keyspace, near, next);
+      if (next !== undefined) break;
+      place += near.length;
+      next = startOf(wanted[place]);
+    }
+    return { parts: w.view(), next };
+  }
+
+  /** A key as a quorum read finds it. Rejects as page(). */
+  async object(at: KeyAt): Promise<StoredObject> {
+    const { keyspace, slot } = at;
+    const survey = await this.#survey({ keyspace, fromSlot: slot, toSlot: slot });
+    return await this.#merged(at, verdictOf(survey, slot).members);
+  }
+
+  #survey(slots: Parameters<typeof SlotSurvey.of>[2]): Promise<SlotSurvey> {
+    return SlotSurvey.of(this.#context.view, this.#ask, slots);
+  }
+
+  /**
+   * Adds slots until they are complete or the page is full. Returns where it ended before that.
+   */
+  async #addSlots(
+    w: ByteWriter,
+    keyspace: KeyspaceNumber,
+    slots: readonly Slot[],
+    from: CopyPosition,
+  ): Promise<CopyPosition | undefined> {
+    const { view } = this.#context;
+    const { epoch } = view;
+    const [fromSlot, toSlot] = [slots[0] as Slot, slots.at(-1) as Slot];
+    const survey = await this.#survey({ keyspace, fromSlot, toSlot });
+    let place = 0;
+    let start: CopyPosition | undefined = from;
+    while (start !== undefined && w.length < PAGE_BYTES) {
+      const end = lastAlike(survey, slots, place);
+      const verdict = verdictOf(survey, start.slot);
+      const stretch = { ...verdict, keyspace, start, toSlot: slots[end] as Slot };
+      const copies = await this.#read(stretch);
+      if (view.epoch !== epoch) throw unsettled();
+      const stopped = this.#addParts(w, stretch, copies);
+      if (stopped === undefined) place = end + 1;
+      else place = slots.indexOf(stopped.slot);
+      start = stopped ?? startOf(slots[place]);
+    }
+    return start;
+  }
+
+  #read(stretch: Stretch): Promise<Copies> | Copies {
+    if (stretch.digest === undefined) return this.#mergedCopies(stretch);
+    return stretch.digest === 0n ? NOTHING : this.#copyOfOne(stretch);
+  }
+
+  /** Reads the slots from the first of the members that can. */
+  async #copyOfOne(stretch: Stretch): Promise<Copies> {
+    let failure = lost();
+    for (const member of stretch.members) {
+      try {
+        return await this.#copyOf(member, stretch);
+      } catch (error) {
+        if (!(error instanceof KvorumError)) throw error;
+        failure = error;
+        if (hasCode(error, 'OVERLOADED')) break;
+      }
+    }
+    throw failure;
+  }
+
+  async #copyOf(member: MemberIndex, { keyspace, start, toSlot }: Stretch): Promise<CopiesReply> {
+    const request = { kind: 'copy-slots', keyspace, from: start, toSlot } as const;
+    const answer = await this.#ask(member, request);
+    if (answer.kind === 'copies') return answer;
+    if (answer.kind === 'refused') throw new KvorumError(answer.code, answer.why, answer.fix);
+    throw lost();
+  }
+
+  /**
+   * The next keys of one slot, from all members: at least one, unless the slot ends before. A page
+   * continues after its last key, so one without keys would be asked for again and again.
+   */
+  async #mergedCopies(stretch: Stretch): Promise<Copies> {
+    for (let { start } = stretch; ; ) {
+      const copies = await this.#mergedPage({ ...stretch, start });
+      if (copies.items.length > 0 || copies.next === undefined) return copies;
+      start = copies.next;
+    }
+  }
+
+  async #mergedPage(stretch: Stretch): Promise<Copies> {
+    const { keyspace, members, start } = stretch;
+    const { slot } = start;
+    const replies = await Promise.all(members.map((member) => this.#copyOf(member, stretch)));
+    const end = leastEnd(replies);
+    const found = new Map<string, { readonly at: KeyAt; readonly copies: Buffer[] }>();
+    for (const { items } of replies) {
+      const reader = new ItemReader(keyspace, items);
+      while (reader.next()) {
+        const key = reader.key.view();
+        if (end !== undefined && Buffer.compare(key, end) > 0) break;
+        const name = key.toString('latin1');
+        const known = found.get(name) ?? { at: { keyspace, slot, key }, copies: [] };
+        found.set(name, known);
+        known.copies.push(reader.value.view());
+      }
+    }
+    const inOrder = [...found.values()].sort((a, b) => Buffer.compare(a.at.key, b.at.key));
+    const objects = await fanOut(inOrder, KEYS_AT_ONCE, async ({ at, copies }) => {
+      if (areSame(copies, members.length)) return copies[0];
+      const object = await this.#merged(at, members);
+      return object.siblings.length === 0 ? undefined : encodeObject(object);
+    });
+    const items = new BatchItems();
+    const span = new KeySpan();
+    for (const [i, { at }] of inOrder.entries()) {
+      const object = objects[i];
+      if (object === undefined) continue;
+      const from = items.begin(span.of(at), object.length);
+      object.copy(items.buffer, from);
+      items.end(from, from + object.length);
+    }
+    return { items: items.view(), next: end && { slot, after: end } };
+  }
+
+  /**
+   * The object that the copies of these members make together. A member that lacks the key answers
+   * with what it has erased, so that a stale copy does not bring back what was deleted.
+   */
+  async #merged(at: KeyAt, members: readonly MemberIndex[]): Promise<StoredObject> {
+    const request = { ...at, kind: 'read-object' } as const;
+    const answers = await Promise.all(members.map((member) => this.#ask(member, request)));
+    let merged = EMPTY_OBJECT;
+    for (const answer of answers) {
+      if (answer.kind !== 'object') throw lost();
+      if (answer.object !== undefined) merged = mergeObjects(merged, decodeObject(answer.object));
+    }
+    return resolved(this.#context.view.keyspace(at.keyspace, at.slot), merged);
+  }
+
+  /**
+   * Adds a part for each slot that was read. Returns where to go on if that is before the end of
+   * the stretch.
+   */
+  #addParts(w: ByteWriter, { keyspace, start, toSlot }: Stretch, { items, next }: Copies) {
+    const reader = new ItemReader(keyspace, items);
+    let hasItem = reader.next();
+    let after = start.after;
+    let end = 0;
+    for (let { slot } = start; slot <= toSlot; slot++) {
+      const isLast = next === undefined || slot < next.slot;
+      const from = end;
+      let [keys, high, low] = [0, 0, 0];
+      let lastKey = after;
+      for (; hasItem && reader.key.slot === slot; hasItem = reader.next()) {
+        this.#sum.begin(this.#context.digestSeed, keyspace, reader.key);
+        this.#sum.add(items, reader.value.from);
+        high ^= this.#sum.high;
+        low ^= this.#sum.low;
+        keys += this.#isLive(reader) ? 1 : 0;
+        end = reader.value.from + reader.value.length;
+        lastKey = reader.key.view();
+      }
+      if (isLast || end > from) {
+        const digest = { high, low };
+        writePart(w, { slot, after, isLast, keys, digest, items: items.subarray(from, end) });
+      }
+      if (!isLast) return { slot, after: lastKey };
+      after = undefined;
+    }
+    return undefined;
+  }
+
+  #isLive({ value }: ItemReader): boolean {
+    const nowMs = this.#context.view.wallMs();
+    const plain = this.#plain;
+    if (plain.read(value.bytes, value.from, value.length)) {
+      return !plain.isTombstone && (plain.expiresAt === 0 || plain.expiresAt > nowMs);
+    }
+    return decodeObject(value.view()).siblings.some((sibling) => isLive(sibling, nowMs));
+  }
+}
+
+function startOf(slot: Slot | undefined): CopyPosition | undefined {
+  return slot === undefined ? undefined : { slot, after: undefined };
+}
+
+/** Throws NO_ANSWER. */
+function verdictOf(survey: SlotSurvey, slot: Slot): SlotVerdict {
+  const verdict = survey.verdictOn(slot);
+  if (verdict instanceof KvorumError) throw verdict;
+  return verdict;
+}
+
+/**
+ * The place of the last of the consecutive slots from `slots[from]` on that can be read together:
+ * from one member, or all empty.
+ */
+function lastAlike(survey: SlotSurvey, slots: readonly Slot[], from: number): number {
+  const sourceOf = (place: number) => {
+    const verdict = survey.verdictOn(slots[place] as Slot);
+    if (verdict instanceof KvorumError || verdict.digest === undefined) return undefined;
+    return verdict.digest === 0n ? 'nobody' : verdict.members[0];
+  };
+  const source = sourceOf(from);
+  let end = from;
+  if (source === undefined) return end;
+  while (slots[end + 1] === (slots[end] as Slot) + 1 && sourceOf(end + 1) === source) end += 1;
+  return end;
+}
+
+/** The key up to which all replies are complete; undefined if they are to the end of the slot. */
+function leastEnd(replies: readonly CopiesReply[]): Buffer | undefined {
+  let end: Buffer | undefined;
+  for (const { next } of replies) {
+    const after = next?.after;
+    if (after !== undefined && (end === undefined || Buffer.compare(after, end) < 0)) end = after;
+  }
+  return end;
+}
+
+function areSame(copies: readonly Buffer[], count: number): boolean {
+  const [first, ...others] = copies as [Buffer, ...Buffer[]];
+  return copies.length === count && others.every((each) => each.equals(first));
+}
+
+function lost(): KvorumError {
+  const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
+  return new KvorumError('NO_ANSWER', 'a replica did not answer in time', fix);
+}
+
+function unsettled(): KvorumError {
+  const fix = 'Try again: nothing is wrong.';
+  return new KvorumError('NO_ANSWER', 'the slots were moving to other nodes', fix);
+}

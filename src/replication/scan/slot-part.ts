@@ -1,0 +1,58 @@
+// The form in which backups travel and are stored: the objects of one slot, or of a part of it, as
+// the storage has them.
+//
+//   part    u16 slot │ u8 flags: 1 continues the slot, 2 ends it
+//           bytes: the key after which it continues, with flag 1 only
+//           varint keys with a live value when it was read │ u64 digest │ u32 length │ items
+//   item    u16 slot │ u16 length of the key │ u32 length of the object │ key │ object
+//
+// The items are ordered by the bytes of their keys (batch-items.ts). The parts of a slot follow
+// each other without a gap, so a key between two items did not exist. The digests of all parts of a
+// slot, combined with XOR, are what the slot is compared by (hash-tree.ts).
+
+import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
+import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { Digest } from '../../storage/engine-key.ts';
+
+export interface SlotPart {
+  readonly slot: Slot;
+  /** The part continues after this key; undefined if it begins the slot. */
+  readonly after: Buffer | undefined;
+  /** Whether the slot has no keys after this part. */
+  readonly isLast: boolean;
+  /** Number of keys that had a live value when the part was read. */
+  readonly keys: number;
+  readonly digest: Digest;
+  readonly items: Buffer;
+}
+
+const CONTINUES = 1;
+const ENDS = 2;
+
+export function writePart(w: ByteWriter, part: SlotPart): void {
+  w.u16(part.slot);
+  w.u8((part.after === undefined ? 0 : CONTINUES) | (part.isLast ? ENDS : 0));
+  if (part.after !== undefined) w.bytes(part.after);
+  w.varint(part.keys);
+  w.u32(part.digest.high >>> 0);
+  w.u32(part.digest.low >>> 0);
+  w.u32(part.items.length);
+  w.raw(part.items);
+}
+
+/** The buffers are views of what is read. Throws BAD_BYTES. */
+export function readPart(r: ByteReader): SlotPart {
+  const slot = r.u16();
+  const flags = r.u8();
+  if (slot >= SLOT_COUNT || flags > (CONTINUES | ENDS)) {
+    throw badBytes(`a backup has no slot ${slot} with flags ${flags}`);
+  }
+  return {
+    slot: slot as Slot,
+    after: (flags & CONTINUES) === 0 ? undefined : r.bytes(),
+    isLast: (flags & ENDS) !== 0,
+    keys: r.varint(),
+    digest: { high: r.u32() | 0, low: r.u32() | 0 },
+    items: r.raw(r.u32()),
+  };
+}

@@ -1,0 +1,127 @@
+// The filters of CLIENT KILL, and the questions by which a node finds and closes the connections of
+// other nodes. Client ids and user names mean the same on every node; addresses do not.
+//
+//   8 find-client   varint id      → bytes: the name of the node, if the client is connected to it
+//   9 kill-clients  bytes word*    → varint: the number of connections that were closed
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import type { Store } from '../../../node/store.ts';
+import { sumOf } from '../notify/server-questions.ts';
+import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
+import { typeOf } from '../session/client-line.ts';
+import type { RespServerInfo } from '../session/server-state.ts';
+import type { Session } from '../session/session.ts';
+import { integer64, SYNTAX_ERROR } from './key-access.ts';
+
+export const CLIENT_TYPES = ['normal', 'master', 'replica', 'slave', 'pubsub'];
+
+const FIND_CLIENT = 8;
+const KILL_CLIENTS = 9;
+
+type Server = Pick<RespServerInfo, 'access' | 'sessions' | 'disconnect'>;
+type Test = (session: Session) => boolean;
+
+export interface ClientFilter {
+  readonly matches: Test;
+  /** Whether the caller's own connection is spared (SKIPME). */
+  readonly skipsCaller: boolean;
+  /** Whether it names a client id or a user, and so applies to all nodes. */
+  readonly isClusterWide: boolean;
+}
+
+/** `words` are pairs of a filter's name and its value. */
+export function parseClientFilter(
+  server: Server,
+  words: readonly Buffer[],
+): ClientFilter | { readonly refused: Reply } {
+  if (words.length % 2 === 1) return { refused: SYNTAX_ERROR };
+  const tests: Test[] = [];
+  let skipsCaller = true;
+  let isClusterWide = false;
+  for (let at = 0; at < words.length; at += 2) {
+    const name = (words[at] as Buffer).toString('latin1').toLowerCase();
+    const value = (words[at + 1] as Buffer).toString('latin1');
+    if (name === 'skipme') {
+      if (!/^(yes|no)$/i.test(value)) return { refused: SYNTAX_ERROR };
+      skipsCaller = value.toLowerCase() === 'yes';
+      continue;
+    }
+    const test = parseTest(server, name, value);
+    if (typeof test !== 'function') return { refused: test };
+    tests.push(test);
+    isClusterWide ||= name === 'id' || name === 'user';
+  }
+  return { matches: (session) => tests.every((test) => test(session)), skipsCaller, isClusterWide };
+}
+
+function parseTest(server: Server, name: string, value: string): Test | Reply {
+  switch (name) {
+    case 'id': {
+      const id = integer64(Buffer.from(value));
+      if (id === undefined || id < 1n) return error('ERR client-id should be greater than 0');
+      return (session) => BigInt(session.id) === id;
+    }
+    case 'type': {
+      const type = value.toLowerCase();
+      if (!CLIENT_TYPES.includes(type)) return errorWithBytes(`ERR Unknown client type '${value}'`);
+      return (session) => typeOf(session) === type;
+    }
+    case 'user':
+      if (server.access.userCalled(value) === undefined)
+        return errorWithBytes(`ERR No such user '${value}'`);
+      return (session) => session.account.name === value;
+    case 'addr':
+      return (session) => session.remoteAddress === value;
+    case 'laddr':
+      return (session) => session.localAddress === value;
+    default:
+      return SYNTAX_ERROR;
+  }
+}
+
+/** Closes the matching connections of the other live nodes, and resolves with their number. */
+export async function killOnOtherNodes(store: Store, words: readonly Buffer[]): Promise<number> {
+  const w = new ByteWriter();
+  w.u8(KILL_CLIENTS);
+  for (const word of words) w.bytes(word);
+  const answers = (await store.servers.ask(w.view(), 'shared-server-state')) ?? [];
+  return sumOf([0], answers)[0] as number;
+}
+
+/** The name of the other node to which the client is connected; undefined if none says so. */
+export async function nodeOfClient(store: Store, id: number): Promise<string | undefined> {
+  if (!Number.isSafeInteger(id) || id < 1) return undefined;
+  const w = new ByteWriter();
+  w.u8(FIND_CLIENT);
+  w.varint(id);
+  const answers = (await store.servers.ask(w.view(), 'shared-server-state')) ?? [];
+  const found = answers.find((answer) => answer.length > 0);
+  return found && new ByteReader(found).bytes().toString();
+}
+
+/** Answers another server; undefined if it asks about something else. Throws BAD_BYTES. */
+export function answerAboutClients(
+  server: Server,
+  store: Pick<Store, 'cluster'>,
+  question: Buffer,
+): Buffer | undefined {
+  const r = new ByteReader(question);
+  const kind = r.u8();
+  if (kind !== FIND_CLIENT && kind !== KILL_CLIENTS) return undefined;
+  const w = new ByteWriter();
+  const sessions = [...server.sessions()];
+  if (kind === FIND_CLIENT) {
+    const id = r.varint();
+    const isHere = sessions.some((session) => session.id === id);
+    if (isHere) w.bytes(Buffer.from(store.cluster.nodeName(store.cluster.status().self)));
+    return w.view();
+  }
+  const words: Buffer[] = [];
+  while (r.left > 0) words.push(r.bytes());
+  const filter = parseClientFilter(server, words);
+  const killed =
+    'refused' in filter || !filter.isClusterWide ? [] : sessions.filter(filter.matches);
+  for (const session of killed) server.disconnect(session);
+  w.varint(killed.length);
+  return w.view();
+}

@@ -1,0 +1,73 @@
+// Connections whose next command waits for admission, in order of arrival. They resume as soon as
+// the node admits requests again, or when they have waited too long; then the command is refused.
+
+import type { Clock } from '../../../host/host.ts';
+import type { Store } from '../../../node/store.ts';
+
+export interface Waiter {
+  /** Admission class of the waiting command. */
+  readonly admissionClass: 'read' | 'write';
+  /** Whether it has waited too long at this monotonic time. */
+  isOverdue(nowMs: number): boolean;
+  /** Tries again; it may join the queue anew at once. */
+  resume(): void;
+}
+
+/** A waiting time may exceed its limit by this much. */
+const SWEEP_MS = 20;
+
+export class AdmissionQueue {
+  readonly #store: Pick<Store, 'gate'>;
+  readonly #clock: Clock;
+  readonly #waiting = new Set<Waiter>();
+  #isSweeping = false;
+
+  constructor(store: Pick<Store, 'gate'>, clock: Clock) {
+    this.#store = store;
+    this.#clock = clock;
+  }
+
+  get size(): number {
+    return this.#waiting.size;
+  }
+
+  /** Call it while the gate is full. */
+  join(waiter: Waiter): void {
+    this.#waiting.add(waiter);
+    this.#store.gate.whenFree(this.#onFree);
+    if (!this.#isSweeping) this.#sweepLater();
+  }
+
+  leave(waiter: Waiter): void {
+    this.#waiting.delete(waiter);
+  }
+
+  /** Called for every request that ends; many end in one turn of the event loop. */
+  readonly #onFree = (): void => {
+    this.#clock.atTurnEnd(this.#serve);
+  };
+
+  readonly #serve = (): void => {
+    const { gate } = this.#store;
+    for (const waiter of this.#waiting) {
+      if (gate.isFull('write')) break;
+      if (!gate.isFull(waiter.admissionClass)) this.#call(waiter);
+    }
+    if (this.#waiting.size > 0) gate.whenFree(this.#onFree);
+  };
+
+  #call(waiter: Waiter): void {
+    this.#waiting.delete(waiter);
+    waiter.resume();
+  }
+
+  #sweepLater(): void {
+    this.#isSweeping = true;
+    this.#clock.after(SWEEP_MS, () => {
+      this.#isSweeping = false;
+      const nowMs = this.#clock.monotonicMs();
+      for (const waiter of [...this.#waiting]) if (waiter.isOverdue(nowMs)) this.#call(waiter);
+      if (this.#waiting.size > 0 && !this.#isSweeping) this.#sweepLater();
+    });
+  }
+}

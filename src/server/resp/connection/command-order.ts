@@ -1,0 +1,227 @@
+// Decides which commands of one connection may run concurrently. A client that pipelines `SET a 1;
+// GET a` must read its own write although both commands wait for other nodes, while a pipeline over
+// many keys must not wait at all.
+//
+//   key a:  [SET] → [GET GET] → [INCR] → …    one group runs; the next starts when it is done
+//   key b:  [GET]                             groups of other keys run at the same time
+//
+// - keyed: starts when its group is the first on each of its keys. Consecutive reads share a group;
+//   each write is one of its own. Two writes of a key under way could change places: the first one
+//   may be written again, or by another node.
+// - barrier (SCAN, SELECT, AUTH): waits until all commands before it have ended; all commands after
+//   it wait until it has ended.
+// - free (PING, CLIENT REPLY): starts after all commands before it have started and before all
+//   commands after it start.
+//
+// A command can also be blocked by something outside this order, namely earlier requests on the
+// fast path. It keeps its position, and does not start before unblock() is called.
+
+import { KeyGroups, keyHash } from '../session/command-keys.ts';
+
+export type Claim =
+  | { readonly kind: 'keyed'; readonly effect: Effect; readonly keys: readonly Buffer[] }
+  | { readonly kind: 'barrier' }
+  | { readonly kind: 'free' };
+
+export type Effect = 'read' | 'write';
+
+/** A command between its arrival and its end. */
+export interface ScheduledCommand<Item> {
+  readonly item: Item;
+  readonly claim: Claim;
+  groups: readonly KeyGroup<Item>[];
+  /** Whether arrive() allowed it to start at once. */
+  mayStart: boolean;
+  isBlocked: boolean;
+  /**
+   * Number of its keys on which another group runs first, plus 1 while it is blocked; 0 if it may
+   * start or has started.
+   */
+  waitsFor: number;
+}
+
+interface KeyGroup<Item> {
+  readonly hash: number;
+  readonly effect: Effect;
+  /** Invariant: more than 0 while the group is reachable. */
+  unfinished: number;
+  /** Commands that wait until this group is the first of its key; undefined once it is. */
+  waiting: ScheduledCommand<Item>[] | undefined;
+  latest: ScheduledCommand<Item>;
+  next: KeyGroup<Item> | undefined;
+  /** The next group in the same bucket of KeyGroups. */
+  nextInBucket: KeyGroup<Item> | undefined;
+}
+
+const NOTHING: readonly never[] = [];
+
+export class CommandOrder<Item> {
+  /** The last group of each key. The first group is the one that runs. */
+  readonly #lastGroups: KeyGroups<KeyGroup<Item>>;
+  /** Commands that wait behind a barrier or a free command, and are in no group yet. */
+  #held: ScheduledCommand<Item>[] = [];
+  #unfinished = 0;
+  #waiting = 0;
+  #isBarrierRunning = false;
+
+  /** `seed` is a number that clients cannot guess. */
+  constructor(seed: number) {
+    this.#lastGroups = new KeyGroups(seed);
+  }
+
+  /** Nothing is unfinished, so the next command may start at once. */
+  get isIdle(): boolean {
+    return this.#unfinished === 0 && this.#held.length === 0;
+  }
+
+  /** Whether commands wait behind a barrier or a free command. */
+  get isHolding(): boolean {
+    return this.#held.length > 0;
+  }
+
+  /** Whether a command on this key would start at once, whatever its effect. */
+  isKeyFree(key: Buffer): boolean {
+    if (this.#isBarrierRunning || this.#held.length > 0) return false;
+    return this.#lastGroups.find(keyHash(key)) === undefined;
+  }
+
+  /**
+   * Registers a command. If it may not start at once, a later finish() or unblock() returns it.
+   */
+  arrive(item: Item, claim: Claim, isBlocked = false): ScheduledCommand<Item> {
+    const scheduled: ScheduledCommand<Item> = {
+      item,
+      claim,
+      groups: NOTHING,
+      mayStart: false,
+      isBlocked,
+      waitsFor: 0,
+    };
+    if (this.#held.length > 0 || !this.#isAdmissible(scheduled)) this.#held.push(scheduled);
+    else scheduled.mayStart = this.#admit(scheduled);
+    return scheduled;
+  }
+
+  /** Ends a command that has started; returns those that may start now, in order. */
+  finish(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
+    let ready: readonly ScheduledCommand<Item>[] = NOTHING;
+    this.#unfinished--;
+    if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = false;
+    for (const group of scheduled.groups) {
+      if (--group.unfinished === 0) ready = this.#passOn(group, ready);
+    }
+    return this.#held.length === 0 ? ready : [...ready, ...this.#admitHeld()];
+  }
+
+  /** Removes the block of a command; returns the commands that may start now, in order. */
+  unblock(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
+    scheduled.isBlocked = false;
+    // A held command has not counted its block yet.
+    if (scheduled.waitsFor === 0) return this.#admitHeld();
+    if (--scheduled.waitsFor > 0) return NOTHING;
+    this.#waiting--;
+    return [scheduled, ...this.#admitHeld()];
+  }
+
+  #admitHeld(): ScheduledCommand<Item>[] {
+    const ready: ScheduledCommand<Item>[] = [];
+    let admitted = 0;
+    for (; admitted < this.#held.length; admitted++) {
+      const first = this.#held[admitted] as ScheduledCommand<Item>;
+      if (!this.#isAdmissible(first)) break;
+      if (this.#admit(first)) ready.push(first);
+    }
+    if (admitted > 0) this.#held = this.#held.slice(admitted);
+    return ready;
+  }
+
+  #isAdmissible({ claim, isBlocked }: ScheduledCommand<Item>): boolean {
+    if (this.#isBarrierRunning) return false;
+    if (claim.kind === 'keyed') return true;
+    if (isBlocked) return false;
+    return claim.kind === 'free' ? this.#waiting === 0 : this.#unfinished === 0;
+  }
+
+  /** Puts the command into its groups; true if it may start now. */
+  #admit(scheduled: ScheduledCommand<Item>): boolean {
+    this.#unfinished++;
+    if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = true;
+    if (scheduled.claim.kind !== 'keyed') return true;
+    const { keys, effect } = scheduled.claim;
+    if (keys.length === 1) {
+      const group = this.#join(scheduled, keyHash(keys[0] as Buffer), effect);
+      scheduled.groups = group === undefined ? NOTHING : [group];
+    } else {
+      const joined = keys.map((key) => this.#join(scheduled, keyHash(key), effect));
+      scheduled.groups = joined.filter((group) => group !== undefined);
+    }
+    if (scheduled.isBlocked) scheduled.waitsFor++;
+    if (scheduled.waitsFor > 0) this.#waiting++;
+    return scheduled.waitsFor === 0;
+  }
+
+  /** Adds the command to a group of the key; undefined if it is in that group already. */
+  #join(
+    scheduled: ScheduledCommand<Item>,
+    hash: number,
+    effect: Effect,
+  ): KeyGroup<Item> | undefined {
+    const last = this.#lastGroups.find(hash);
+    if (last?.latest === scheduled) return undefined;
+    let group = last;
+    if (group === undefined || group.effect !== effect || effect === 'write') {
+      group = this.#newGroup(scheduled, hash, effect, last);
+    }
+    group.unfinished++;
+    group.latest = scheduled;
+    if (group.waiting !== undefined) {
+      group.waiting.push(scheduled);
+      scheduled.waitsFor++;
+    }
+    return group;
+  }
+
+  #newGroup(
+    latest: ScheduledCommand<Item>,
+    hash: number,
+    effect: Effect,
+    last: KeyGroup<Item> | undefined,
+  ): KeyGroup<Item> {
+    const waiting = last === undefined ? undefined : [];
+    const group: KeyGroup<Item> = {
+      hash,
+      effect,
+      unfinished: 0,
+      waiting,
+      latest,
+      next: undefined,
+      nextInBucket: undefined,
+    };
+    if (last !== undefined) {
+      last.next = group;
+      this.#lastGroups.remove(last);
+    }
+    this.#lastGroups.add(group);
+    return group;
+  }
+
+  /** Called when the first group of a key is done: the next group becomes the first. */
+  #passOn(
+    group: KeyGroup<Item>,
+    before: readonly ScheduledCommand<Item>[],
+  ): readonly ScheduledCommand<Item>[] {
+    const next = group.next;
+    if (next === undefined) {
+      this.#lastGroups.remove(group);
+      return before;
+    }
+    const ready = [...before];
+    for (const scheduled of next.waiting ?? []) {
+      if (--scheduled.waitsFor > 0) continue;
+      this.#waiting--;
+      ready.push(scheduled);
+    }
+    next.waiting = undefined;
+    return ready;
+  }
+}

@@ -1,0 +1,657 @@
+// The connection of one client: bytes go to the parser, commands to the pipeline, replies back to
+// the socket. Most of this file limits how much may wait at each stage:
+//
+//   socket ──pause──▶ inbox ──▶ parser ──▶ pipeline (≤ inFlightMax) ──▶ writer ──▶ socket
+//
+// Plain reads and writes go past the pipeline (plain-commands.ts).
+//
+// - Backpressure: parsing stops while too many commands are in flight or too many reply bytes are
+//   unsent, so a client that does not read its replies cannot make the node produce more. It goes
+//   on when half of the commands are done or the socket has drained. Reading from the socket stops
+//   while the inbox is full or the client does not read.
+// - Admission control: parsing also stops while the node cannot admit the next command
+//   (admission-queue.ts). If that takes too long, the command is refused, with everything that
+//   arrived in the same chunk.
+// - Fairness: parsing also stops after a few milliseconds of work, until the end of the turn of the
+//   event loop. Otherwise a pipeline of commands that answer at once would keep all others waiting.
+// - Memory: all connections share one budget for unfinished and large commands (limits.ts). Beyond
+//   it a command is read without being stored, and refused.
+// - A client that takes no reply bytes for halfCommandMs is disconnected, and so is one that does
+//   not log in within loginMs where that is necessary. Until then it may send only short commands.
+//
+// Arguments are views of the received chunks. Node.js allocates each chunk anew, so the views stay
+// valid as long as the command.
+//
+// Replies are sent in one write: at the end of the chunk if all of them were ready at once,
+// otherwise at the end of the turn of the event loop, together with what else was finished in it.
+
+import type { Socket } from 'node:net';
+import { joinAddress } from '../../../base/ids.ts';
+import type { Clock } from '../../../host/host.ts';
+import { errorText } from '../protocol/error-replies.ts';
+import type { SharedBudget } from '../protocol/limits.ts';
+import type { Reply } from '../protocol/reply.ts';
+import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
+import { newSession, type Session } from '../session/session.ts';
+import { SLICE_MS } from '../session/time-slices.ts';
+import type { AdmissionQueue, Waiter } from './admission-queue.ts';
+import type { ReceiptEncoder } from './kv-replies.ts';
+import { Pipeline, type PipelineParts } from './pipeline.ts';
+import { PlainCommands } from './plain-commands.ts';
+
+export interface ConnectionParts
+  extends Pick<
+    PipelineParts,
+    'store' | 'server' | 'commands' | 'log' | 'isReady' | 'hashSeed' | 'foundByName'
+  > {
+  readonly clock: Clock;
+  readonly names: CommandNameCache;
+  readonly receipts: ReceiptEncoder;
+  readonly drops: Drops;
+  readonly admissionQueue: AdmissionQueue;
+  /** Whether plain reads and writes go to Store.plain. */
+  readonly takesPlain: boolean;
+  /** Shared by all connections: memory for commands that are arriving, or large and in flight. */
+  readonly commandMemory: SharedBudget;
+  /** Shared by all connections: memory for large replies that are not sent yet. */
+  readonly replyMemory: SharedBudget;
+  /** Shared by all connections: memory that pipelines of large values are expected to take. */
+  readonly pipelineMemory: SharedBudget;
+  /** Calls flush() of the connection at the end of this turn of the event loop. */
+  flushLater(connection: Connection): void;
+  onClosed(connection: Connection): void;
+}
+
+/** Connections that this node closed, by reason. */
+export interface Drops {
+  protocolErrors: number;
+  halfCommands: number;
+  slowReaders: number;
+  withoutLogin: number;
+}
+
+/** Replies that may wait for earlier ones, for each command that may be in flight. */
+const ANSWERS_PER_COMMAND = 16;
+/** Replies are sent before the end of the chunk when they reach this size. */
+const SEND_EARLY_BYTES = 64 * 1024;
+/** Smaller commands are not counted once they have arrived completely. */
+const LARGE_COMMAND_BYTES = 64 * 1024;
+/** A command that arrives faster than this may take as long as its size requires. */
+const SLOWEST_BYTES_PER_MS = 64;
+/** Fewer unsent bytes are not counted for the shared budget. */
+const COUNTED_OUTPUT_BYTES = 64 * 1024;
+/** A pipeline that is expected to take less is not counted, and never waits for other pipelines. */
+const LARGE_PIPELINE_BYTES = 128 * 1024;
+/** How often a connection checks whether others have freed memory. */
+const BUDGET_POLL_MS = 20;
+/** The rest of a pipeline comes sooner after its beginning. */
+const PAUSE_MS = 2;
+const OWED_MS_MAX = 5 * SLICE_MS;
+const NOTHING = Buffer.alloc(0);
+
+export class Connection implements Waiter {
+  readonly session: Session;
+  readonly #socket: Socket;
+  readonly #parts: ConnectionParts;
+  readonly #inbox = new Inbox();
+  readonly #parser: RespParser;
+  readonly #writer = new RespWriter();
+  readonly #pipeline: Pipeline;
+  readonly #plain: PlainCommands;
+  readonly #backlogBytesMax: number;
+  /** The parsed command that waits for admission. */
+  #nextCommand: readonly Buffer[] | undefined;
+  #admissionClass: 'read' | 'write' = 'write';
+  /** When the chunk that is being parsed arrived. */
+  #receivedMs = 0;
+  /**
+   * Commands of this chunk may have waited too long: they are refused wherever the node is
+   * overloaded, and writes after it was stopped.
+   */
+  #isRefusing = false;
+  /** The next command is the first after a pause, by which a client may be told of a move. */
+  #isFirst = false;
+  #isQueued = false;
+  #isFlushAsked = false;
+  /** Time spent on parsing and starting commands other than plain ones; flush() forgives it. */
+  #workedMs = 0;
+  /** No further command is started for now. */
+  #isPaused = false;
+  #isReading = true;
+  #isBacklogged = false;
+  /** The client has closed its side. */
+  #hasClientEnded = false;
+  /** Nothing more is parsed; the connection closes when all earlier commands are answered. */
+  #isEnding = false;
+  #isOver = false;
+  /**
+   * Number of earlier commands when a sweep first saw the present unfinished one; -1 if there is
+   * none.
+   */
+  #unfinishedAfter = -1;
+  #unfinishedSinceMs = 0;
+  #unfinishedSinceBytes = 0;
+  /**
+   * Bytes of the shared budget for the unfinished command, or for the one that waits for admission.
+   */
+  #reservedBytes = 0;
+  /** Unsent bytes, as counted by the shared budget. */
+  #unsentBytes = 0;
+  /** What this connection has added to `pipelineMemory`. */
+  #pipelineBytes = 0;
+  /** Resumes the reply that waits until the client has read more. */
+  #onDrained: (() => void) | undefined;
+
+  constructor(id: number, socket: Socket, parts: ConnectionParts) {
+    this.#socket = socket;
+    this.#parts = parts;
+    const { access, limits } = parts.server;
+    const isKnown = () => this.session.account.user !== undefined;
+    this.#parser = new RespParser(limits, parts.names, isKnown);
+    this.session = newSession({
+      id,
+      remoteAddress: joinAddress(socket.remoteAddress ?? '?', socket.remotePort ?? 0),
+      localAddress: joinAddress(socket.localAddress ?? '?', socket.localPort ?? 0),
+      connectedAtMs: parts.clock.monotonicMs(),
+      account: access.newcomer,
+    });
+    this.session.push = (message) => this.#push(message);
+    this.session.afterReplies = (run) => this.#pipeline.afterReplies(run);
+    this.#plain = new PlainCommands({
+      ...parts,
+      session: this.session,
+      writer: this.#writer,
+      allowsFastPath: (key) => this.#pipeline.allowsFastPath(key),
+      onProgress: () => this.#askFlush(),
+    });
+    this.#pipeline = new Pipeline({
+      ...parts,
+      fastPath: this.#plain,
+      session: this.session,
+      writer: this.#writer,
+      onProgress: () => this.#askFlush(),
+      roomToWrite: () => this.#roomToWrite(),
+      abort: () => this.destroy(),
+    });
+    const part = limits.outputBytesMax / 16;
+    // A socket reports that it has drained only if it was above its high-water mark.
+    this.#backlogBytesMax = Math.max(part, socket.writableHighWaterMark);
+    this.#listen();
+    if (!isKnown()) this.#awaitLogin();
+  }
+
+  get admissionClass(): 'read' | 'write' {
+    return this.#admissionClass;
+  }
+
+  /**
+   * A client that sends nothing more waits for its replies. It cannot overload the node, so it may
+   * wait longer.
+   */
+  isOverdue(nowMs: number): boolean {
+    const { waitMsMax, silentWaitMsMax } = this.#parts.server.limits;
+    const isSilent = this.#inbox.newestMs - this.#receivedMs < waitMsMax;
+    return nowMs - this.#receivedMs >= (isSilent ? silentWaitMsMax : waitMsMax);
+  }
+
+  /** Called when the node may admit the waiting command, or when it has waited too long. */
+  resume(): void {
+    this.#isQueued = false;
+    this.#pump();
+  }
+
+  /** Sends finished replies and continues with waiting commands. */
+  flush(): void {
+    this.#isFlushAsked = false;
+    // A command that took several slices makes the connection sit out a few turns.
+    this.#workedMs = Math.max(0, Math.min(this.#workedMs, OWED_MS_MAX) - SLICE_MS);
+    if (this.#isOver) return;
+    const hadPlain = this.#plain.count > 0;
+    this.#pipeline.advance();
+    // If a command has waited for these replies, its own may leave with them.
+    if (!hadPlain || this.#plain.count > 0) this.#send();
+    this.#pump();
+  }
+
+  /** Answers the commands in flight, then closes. Further input is dropped. */
+  end(): void {
+    this.#isEnding = true;
+    this.#askFlush();
+  }
+
+  destroy(): void {
+    this.#socket.destroy();
+  }
+
+  /** Sends something that the client has not asked for. Who does not read it is cut off. */
+  tell(reply: Reply): void {
+    const unreadBytes = this.#pipeline.push(reply) + this.#socket.writableLength;
+    if (unreadBytes > this.#parts.server.limits.outputBytesMax) this.destroy();
+    else this.#askFlush();
+  }
+
+  /** Closes the connection if the same command has been unfinished for too long. */
+  sweep(nowMs: number): void {
+    const { halfCommandMs } = this.#parts.server.limits;
+    const isAnswered = this.#plain.count === 0;
+    if (this.#isEnding || this.#isPaused || !isAnswered || !this.#parser.hasPartialCommand) {
+      this.#unfinishedAfter = -1;
+    } else if (this.#unfinishedAfter !== this.session.commandCount) {
+      this.#unfinishedAfter = this.session.commandCount;
+      this.#unfinishedSinceMs = nowMs;
+      this.#unfinishedSinceBytes = this.session.bytesIn;
+    } else if (nowMs - this.#unfinishedSinceMs >= halfCommandMs + this.#arrivalMs()) {
+      this.#parts.drops.halfCommands++;
+      this.#endWithError(
+        `ERR Protocol error: unfinished command (no more than ${halfCommandMs} ms)`,
+      );
+      this.flush();
+    }
+  }
+
+  /** How long a slow link takes for the bytes of the unfinished command that have arrived. */
+  #arrivalMs(): number {
+    return (this.session.bytesIn - this.#unfinishedSinceBytes) / SLOWEST_BYTES_PER_MS;
+  }
+
+  #awaitLogin(): void {
+    const { clock, drops, server } = this.#parts;
+    const timer = clock.after(server.limits.loginMs, () => {
+      if (this.session.account.user !== undefined || this.#isOver) return;
+      if (this.session.isLoggingIn) {
+        this.#awaitLogin();
+        return;
+      }
+      drops.withoutLogin++;
+      this.#endWithError('NOAUTH Authentication required.');
+      this.flush();
+    });
+    this.#socket.once('close', () => timer.cancel());
+  }
+
+  #listen(): void {
+    const socket = this.#socket;
+    socket.on('data', (chunk: Buffer) => this.#receive(chunk));
+    socket.on('end', () => {
+      this.#hasClientEnded = true;
+      this.#askFlush();
+    });
+    socket.on('drain', () => {
+      this.#isBacklogged = false;
+      socket.setTimeout(0);
+      this.#countUnsent(0);
+      this.#onDrained?.();
+      this.#pump();
+    });
+    socket.on('timeout', () => this.#dropSlowReader());
+    // A broken connection needs no handling of its own: 'close' follows.
+    socket.on('error', () => socket.destroy());
+    socket.on('close', () => {
+      this.#isOver = true;
+      this.#isBacklogged = false;
+      this.#parts.admissionQueue.leave(this);
+      this.#reserve(0);
+      this.#countUnsent(0);
+      this.#countPipeline(0);
+      this.#pipeline.close();
+      this.#onDrained?.();
+      this.#parts.onClosed(this);
+    });
+  }
+
+  #receive(chunk: Buffer): void {
+    if (this.#isEnding) return;
+    this.session.bytesIn += chunk.length;
+    this.#parts.server.counters.bytesIn += chunk.length;
+    const nowMs = this.#parts.clock.monotonicMs();
+    this.session.lastActiveMs = nowMs;
+    if (this.session.habit.mayBeOutdated) {
+      const isIdle = this.#plain.count + this.#pipeline.inFlight === 0 && !this.#parser.hasMore;
+      this.#isFirst = isIdle && nowMs - this.#inbox.newestMs >= PAUSE_MS;
+    }
+    this.#inbox.push(chunk, nowMs);
+    this.#pump();
+  }
+
+  /** Executes received commands as far as the limits allow, then sends finished replies. */
+  #pump(): void {
+    if (this.#isOver) return;
+    if (this.#isPaused && this.#mayResume()) this.#isPaused = false;
+    if (!this.#isPaused) this.#execute();
+    this.#countPipeline(this.#expectedBytes);
+    // Whatever arrives begins the time limit of the socket for a slow reader anew.
+    this.#setReading(!this.#isBacklogged && (!this.#isPaused || !this.#inbox.isFull));
+    if (this.#plain.count > 0) return;
+    if (this.#pipeline.inFlight > 0) {
+      if (this.#writer.length > 0) this.#askFlush();
+      return;
+    }
+    this.#send();
+    if (this.#isEnding) this.#close();
+  }
+
+  #execute(): void {
+    const { inFlightMax } = this.#parts.server.limits;
+    const pipeline = this.#pipeline;
+    const { clock } = this.#parts;
+    /** When the step of a command that is not plain began. Plain commands do not read the clock. */
+    let sinceMs: number | undefined;
+    while (!this.#isEnding) {
+      if (sinceMs !== undefined) {
+        this.#workedMs += clock.monotonicMs() - sinceMs;
+        sinceMs = undefined;
+      }
+      if (this.#workedMs >= SLICE_MS) this.#askFlush();
+      if (this.#workedMs >= SLICE_MS || this.#isBacklogged || this.#isFull(inFlightMax)) {
+        this.#isPaused = true;
+        return;
+      }
+      const plain = this.#takePlain();
+      if (plain === 'taken') continue;
+      if (plain === 'other' && (this.#parser.hasMore || this.#nextCommand !== undefined)) {
+        sinceMs = clock.monotonicMs();
+      }
+      const args = plain === 'other' ? (this.#nextCommand ?? this.#parser.next()) : undefined;
+      if (args === undefined) {
+        if (this.#parser.error === undefined && this.#parseMore()) continue;
+        if (sinceMs !== undefined) this.#workedMs += clock.monotonicMs() - sinceMs;
+        this.#reserveForUnfinished();
+        break;
+      }
+      if (this.#nextCommand === undefined && !this.#reserveForWhole(args)) continue;
+      if (this.#mustQueue(args)) {
+        this.#queue(args);
+        return;
+      }
+      this.#nextCommand = undefined;
+      this.session.isAlone = this.#isFirst && !this.#parser.hasMore;
+      this.#isFirst = false;
+      pipeline.execute(args, this.#isRefusing, this.#reservedBytes);
+      this.session.isAlone = false;
+      this.#reservedBytes = 0;
+      if (this.session.isQuitting) this.#isEnding = true;
+      if (this.session.isLoggingIn) {
+        this.#isPaused = true;
+        return;
+      }
+      if (this.#writer.length >= SEND_EARLY_BYTES) this.#send();
+    }
+    if (this.#parser.error !== undefined && !this.#isEnding) {
+      this.#parts.drops.protocolErrors++;
+      this.#endWithError(this.#parser.error);
+    }
+    if (this.#hasClientEnded || this.session.isQuitting) this.#isEnding = true;
+  }
+
+  /** Begins the next command on the fast path if it can. The store applies admission control. */
+  #takePlain(): 'taken' | 'incomplete' | 'other' {
+    if (!this.#parts.takesPlain || this.#isFirst) return 'other';
+    if (this.#nextCommand !== undefined || this.#isRefusing) return 'other';
+    if (this.session.listening !== undefined || this.session.tracking !== undefined) return 'other';
+    const found = this.#plain.take(this.#parser);
+    if (found === 'taken') {
+      if (this.#reservedBytes > 0) this.#reserve(0);
+      // The store may confirm it at the end of this turn.
+      this.#askFlush();
+    }
+    return found;
+  }
+
+  /** Reserves memory for a complete command; false if the command was refused for its size. */
+  #reserveForWhole(args: readonly Buffer[]): boolean {
+    const bytes = this.#parser.bytesOf(args);
+    if (args.length === 0) this.#pipeline.refuse(this.#parser.takeRefusal());
+    else if (bytes < LARGE_COMMAND_BYTES && this.#reservedBytes === 0) return true;
+    else if (this.#reserve(bytes < LARGE_COMMAND_BYTES ? 0 : bytes)) return true;
+    else this.#pipeline.refuse(this.#memoryRefusal);
+    this.#reserve(0);
+    return false;
+  }
+
+  /**
+   * Reserves memory for an unfinished command. If the budget is spent, the rest of it is read but
+   * not stored.
+   */
+  #reserveForUnfinished(): void {
+    if (this.#reserve(this.#parser.memoryBytes)) return;
+    this.#parser.refuse(this.#memoryRefusal);
+    this.#parser.next();
+    this.#reserve(0);
+  }
+
+  /** Changes the reservation to `bytes`; false if the shared budget has not that much left. */
+  #reserve(bytes: number): boolean {
+    const more = bytes - this.#reservedBytes;
+    if (more !== 0 && !this.#parts.commandMemory.take(more)) return false;
+    this.#reservedBytes = bytes;
+    return true;
+  }
+
+  get #memoryRefusal(): string {
+    const { bytes, bytesMax } = this.#parts.commandMemory;
+    const what = `commands that arrive take ${bytes} bytes on this node, of ${bytesMax}`;
+    return errorText('OVERLOADED', `${what}; nothing was done: send it again, or in parts`);
+  }
+
+  #parseMore(): boolean {
+    const chunk = this.#inbox.shift();
+    if (chunk === undefined) return false;
+    this.#receivedMs = chunk.receivedMs;
+    this.#isRefusing = this.#parts.store.gate.afterStop !== undefined;
+    this.#parser.push(chunk.bytes);
+    return true;
+  }
+
+  #mustQueue(args: readonly Buffer[]): boolean {
+    const { gate } = this.#parts.store;
+    if (this.#isRefusing || !gate.isFull('read')) return false;
+    const kind = this.#pipeline.admissionClassOf(args);
+    if (kind === undefined || !gate.isFull(kind)) return false;
+    this.#admissionClass = kind;
+    this.#isRefusing = this.isOverdue(this.#parts.clock.monotonicMs());
+    return !this.#isRefusing;
+  }
+
+  #queue(args: readonly Buffer[]): void {
+    this.#nextCommand = args;
+    this.#isPaused = true;
+    this.#isQueued = true;
+    this.#parts.admissionQueue.join(this);
+  }
+
+  #setReading(isWanted: boolean): void {
+    if (isWanted === this.#isReading) return;
+    this.#isReading = isWanted;
+    if (isWanted) {
+      this.#socket.resume();
+    } else {
+      this.#socket.pause();
+      this.#inbox.pauseReading(this.#parts.clock.monotonicMs());
+    }
+  }
+
+  #mayResume(): boolean {
+    if (this.#isQueued || this.session.isLoggingIn) return false;
+    const { inFlightMax } = this.#parts.server.limits;
+    return !this.#isBacklogged && !this.#isFull(inFlightMax / 2);
+  }
+
+  /**
+   * Refused commands that wait for earlier replies cost almost nothing, so many more of them are
+   * allowed than commands that are being executed.
+   */
+  #isFull(inFlightMax: number): boolean {
+    const { inFlight, unfinished, window } = this.#pipeline;
+    const plain = this.#plain;
+    if (plain.count >= inFlightMax || plain.bytes >= this.#backlogBytesMax) return true;
+    if (unfinished + plain.count > 0 && this.#isShortOfMemory()) return true;
+    if (unfinished >= Math.min(window, inFlightMax)) return true;
+    return inFlight >= ANSWERS_PER_COMMAND * inFlightMax;
+  }
+
+  /** Whether the connection must finish its commands before it starts another command. */
+  #isShortOfMemory(): boolean {
+    const { pipelineMemory, replyMemory } = this.#parts;
+    this.#countPipeline(this.#expectedBytes);
+    return replyMemory.isSpent || (this.#pipelineBytes > 0 && pipelineMemory.isSpent);
+  }
+
+  get #expectedBytes(): number {
+    return this.#pipeline.expectedBytes + this.#plain.bytes;
+  }
+
+  #countPipeline(expectedBytes: number): void {
+    const bytes = expectedBytes < LARGE_PIPELINE_BYTES ? 0 : expectedBytes;
+    if (bytes === this.#pipelineBytes) return;
+    this.#parts.pipelineMemory.add(bytes - this.#pipelineBytes);
+    this.#pipelineBytes = bytes;
+  }
+
+  /** Sends a last reply and closes. */
+  #endWithError(why: string): void {
+    this.#pipeline.refuse(why);
+    this.#isEnding = true;
+  }
+
+  #askFlush(): void {
+    if (this.#isFlushAsked || this.#isOver) return;
+    this.#isFlushAsked = true;
+    this.#parts.flushLater(this);
+  }
+
+  #send(): void {
+    const { limits, counters } = this.#parts.server;
+    const { length } = this.#writer;
+    if (length === 0 || this.#isOver) return;
+    const socket = this.#socket;
+    this.session.bytesOut += length;
+    counters.bytesOut += length;
+    this.#writer.sendTo(socket);
+    const unsent = socket.writableLength;
+    if (unsent > COUNTED_OUTPUT_BYTES || this.#unsentBytes > 0) this.#countUnsent(unsent);
+    if (this.#isBacklogged || unsent <= this.#backlogBytesMax) return;
+    this.#isBacklogged = true;
+    socket.setTimeout(limits.halfCommandMs);
+  }
+
+  /**
+   * Sends a message of a channel. Nobody can slow down those who publish, so a client that does not
+   * read what it asked for is cut off before its messages fill the memory.
+   */
+  #push(message: readonly Reply[]): void {
+    if (this.#isOver || this.#isEnding) return;
+    const heldBytes = this.#pipeline.push({ kind: 'pushes', messages: [message] });
+    const waitingBytes = heldBytes + this.#writer.length + this.#socket.writableLength;
+    const { replyMemory, server } = this.#parts;
+    const isFull = waitingBytes > server.limits.outputBytesMax;
+    if (isFull || (replyMemory.isSpent && waitingBytes > this.#backlogBytesMax)) {
+      this.#dropSlowReader();
+    } else this.#askFlush();
+  }
+
+  #countUnsent(bytes: number): void {
+    this.#parts.replyMemory.add(bytes - this.#unsentBytes);
+    this.#unsentBytes = bytes;
+  }
+
+  /** Sends what is written; a promise if more should wait until clients have read that. */
+  #roomToWrite(): Promise<void> | undefined {
+    this.#send();
+    const { clock, replyMemory } = this.#parts;
+    if (this.#isOver || (!this.#isBacklogged && !replyMemory.isSpent)) return undefined;
+    return new Promise((resolve) => {
+      if (this.#isBacklogged) this.#onDrained = resolve;
+      else clock.after(BUDGET_POLL_MS, resolve);
+    });
+  }
+
+  #dropSlowReader(): void {
+    this.#parts.drops.slowReaders++;
+    const { id, remoteAddress } = this.session;
+    const waitingBytes = this.#socket.writableLength;
+    this.#parts.log.warn('slow-reader-closed', { client: id, remoteAddress, waitingBytes });
+    this.#isOver = true;
+    this.#pipeline.close();
+    this.#socket.destroy();
+  }
+
+  #close(): void {
+    this.#isOver = true;
+    closeGracefully(this.#socket, NOTHING, this.#parts.clock);
+  }
+}
+
+/** Reading pauses when the inbox has this size. */
+export const INBOX_BYTES_MAX = 128 * 1024;
+/** The size of one read. After a read of this size there is usually more in the socket. */
+const READ_BYTES = 64 * 1024;
+
+interface Chunk {
+  readonly bytes: Buffer;
+  readonly receivedMs: number;
+}
+
+/**
+ * The chunks of a connection that were read but not parsed, with the times at which they arrived.
+ * Reading goes on while commands wait for admission, because only that tells how long requests have
+ * waited and whether the client is still sending. While the inbox is full the socket is paused, and
+ * what is read next may have waited in the kernel since then.
+ */
+export class Inbox {
+  #chunks: Chunk[] = [];
+  #bytes = 0;
+  #newestMs = 0;
+  /** Since when the next chunk may have waited in the socket; undefined if it has not. */
+  #unreadSinceMs: number | undefined;
+
+  get isFull(): boolean {
+    return this.#bytes >= INBOX_BYTES_MAX;
+  }
+
+  /** When the last chunk arrived, parsed or not. */
+  get newestMs(): number {
+    return this.#newestMs;
+  }
+
+  push(bytes: Buffer, nowMs: number): void {
+    this.#newestMs = this.#unreadSinceMs ?? nowMs;
+    this.#chunks.push({ bytes, receivedMs: this.#newestMs });
+    this.#bytes += bytes.length;
+    if (bytes.length < READ_BYTES) this.#unreadSinceMs = undefined;
+  }
+
+  /** Removes the oldest chunk. */
+  shift(): Chunk | undefined {
+    const chunk = this.#chunks.shift();
+    this.#bytes -= chunk?.bytes.length ?? 0;
+    return chunk;
+  }
+
+  /** Call it when the socket is paused. */
+  pauseReading(nowMs: number): void {
+    this.#unreadSinceMs ??= nowMs;
+  }
+}
+
+/** How long to wait for the client to close, after everything was sent. */
+const LINGER_MS = 1_000;
+/** How long to wait for a client that does not read what is still to be sent. */
+const SEND_MS_MAX = 30_000;
+
+/**
+ * Sends `words` and closes the connection so that the client can still read them. A socket that is
+ * closed with unread input is reset, and the reset may discard our last reply. So we end our side
+ * and read on, dropping the input, until the client closes or a second has passed. Listeners on the
+ * socket must ignore that input.
+ */
+export function closeGracefully(socket: Socket, words: string | Buffer, clock: Clock): void {
+  let timer = clock.after(SEND_MS_MAX, () => socket.destroy());
+  socket.once('finish', () => {
+    timer.cancel();
+    timer = clock.after(LINGER_MS, () => socket.destroy());
+  });
+  socket.once('close', () => timer.cancel());
+  socket.end(words);
+  socket.resume();
+}

@@ -1,0 +1,129 @@
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { nodeClock } from '../../../host/node-clock.ts';
+import { testAccess } from '../../access/test-access.ts';
+import type { Reply } from '../protocol/reply.ts';
+import { splitInlineWords } from '../protocol/resp-parser.ts';
+import type { RespServer } from '../resp-server.ts';
+import { shown } from '../test-connection.ts';
+import { startTestServer } from '../test-resp-server.ts';
+import type { VisitOptions } from './http-session.ts';
+
+const BYTES_MAX = 10_000;
+const REPLIES_BYTES_MAX = 1_000_000;
+const access = testAccess({ clock: nodeClock() });
+const HERE = { remoteAddress: '127.0.0.1:50001', localAddress: '127.0.0.1:8001' };
+let server: RespServer;
+
+before(async () => {
+  const limits = { outputBytesMax: BYTES_MAX, repliesBytesMax: REPLIES_BYTES_MAX };
+  server = await startTestServer({ access, limits, redirect: 'moved' });
+});
+after(() => server.close());
+
+function visit(options: Partial<VisitOptions> = {}) {
+  return server.visit({ ...HERE, account: access.newcomer, ...options });
+}
+
+function words(line: string): readonly Buffer[] {
+  return splitInlineWords(Buffer.from(line)) ?? [];
+}
+
+async function run(lines: readonly string[]): Promise<unknown> {
+  const here = visit();
+  const replies = await here.run(lines.map(words));
+  here.end();
+  return replies.map(shown);
+}
+
+test('commands are answered in their order, by the rules of connections', async () => {
+  const counts = Array.from({ length: 500 }, () => 'INCR count');
+  deepEqual(
+    await run(counts),
+    counts.map((_, index) => BigInt(index + 1)),
+  );
+  deepEqual(await run(['SET a 1', 'GET a', 'GET', 'INCRBY a x', 'MGET a none']), [
+    ...['+OK', '1', "-ERR wrong number of arguments for 'get' command"],
+    ...['-ERR value is not an integer or out of range', ['1', null]],
+  ]);
+  deepEqual(await run(['MULTI', 'INCR a', 'GET a', 'EXEC']), [
+    ...['+OK', '+QUEUED', '+QUEUED', [2n, '2']],
+  ]);
+});
+
+test('without a login nothing is done', async () => {
+  const stranger = visit({ account: access.nobody });
+  deepEqual((await stranger.run([[Buffer.from('DBSIZE')]])).map(shown), [
+    '-NOAUTH Authentication required.',
+  ]);
+});
+
+test('what needs a connection is refused', async () => {
+  const lines = ['SUBSCRIBE news', 'MONITOR', 'CLIENT REPLY OFF', 'PSUBSCRIBE *', 'PING'];
+  const replies = (await run(lines)) as string[];
+  equal(replies.pop(), '+PONG');
+  for (const reply of replies) match(reply, /^-ERR .* needs a connection of the Redis protocol$/);
+});
+
+test('replies may be of any size', async () => {
+  const value = 'x'.repeat(BYTES_MAX - 100);
+  const replies = await run([`SET long ${value}`, `MGET ${'long '.repeat(50)}`, 'GET long']);
+  deepEqual(replies, ['+OK', Array(50).fill(value), value]);
+});
+
+test('commands are taken only as fast as their replies are consumed', async () => {
+  const here = visit();
+  let [taken, answered] = [0, 0];
+  function* commands() {
+    for (; taken < 5_000; taken++) yield words(taken % 2 === 0 ? 'PING' : 'GET none');
+  }
+  for await (const parts of here.stream(commands())) {
+    ok(taken - answered <= 2 * server.info.limits.inFlightMax, `${taken} and ${answered}`);
+    answered += parts.length;
+  }
+  here.end();
+  equal(answered, 5_000);
+});
+
+test('while unsent replies fill their budget, only large reads are refused', async () => {
+  const value = 'x'.repeat(REPLIES_BYTES_MAX);
+  await run([`SET large ${value}`]);
+  const stalled = visit();
+  await stalled.stream([words('GET large')]).next();
+  const [read, small, written] = (await run(['GET large', 'PING', 'GETEX large'])) as string[];
+  match(read as string, /\[OVERLOADED\]$/);
+  deepEqual([small, written], ['+PONG', value]);
+  stalled.end();
+  deepEqual(await run(['GET large']), [value]);
+});
+
+test('a listener gets messages until it ends', async () => {
+  const messages: string[] = [];
+  const listener = visit({ onMessage: (message: readonly Reply[]) => messages.push(`${message}`) });
+  await listener.run([[Buffer.from('SUBSCRIBE'), Buffer.from('news')]]);
+  deepEqual(await run(['PUBLISH news one']), [1]);
+  listener.end();
+  deepEqual(await run(['PUBLISH news two']), [0]);
+  deepEqual(messages, ['message,news,one']);
+});
+
+test('what has not begun when the client goes never will', async () => {
+  const leaving = visit();
+  const lines = Array.from({ length: 1_000 }, () =>
+    ['INCR', 'late'].map((word) => Buffer.from(word)),
+  );
+  const running = leaving.run(lines);
+  leaving.end();
+  await running;
+  const [count] = (await run(['GET late'])) as [string | null];
+  equal(Number(count) < lines.length, true, String(count));
+});
+
+test('who leaves while SUBSCRIBE has to wait listens to nothing afterwards', async () => {
+  await run(['CLIENT PAUSE 300']);
+  const listener = visit({ onMessage: () => undefined });
+  const joining = listener.run([[Buffer.from('SUBSCRIBE'), Buffer.from('paused')]]);
+  listener.end();
+  await joining;
+  deepEqual(await run(['PUBSUB NUMSUB paused']), [['paused', 0]]);
+});

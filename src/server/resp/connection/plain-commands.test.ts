@@ -1,0 +1,328 @@
+// Plain GETs and SETs through a whole connection, whose socket, turns and confirmations the test
+// controls.
+
+import { deepEqual, equal, match } from 'node:assert/strict';
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { describe, it } from 'node:test';
+import fc from 'fast-check';
+import { KvorumError } from '../../../base/errors.ts';
+import { silentLog } from '../../../host/node-log.ts';
+import type { ExpectedAnswers } from '../../../node/store.ts';
+import { findCommand } from '../command-table.ts';
+import type { RespLimits } from '../protocol/limits.ts';
+import { SharedBudget } from '../protocol/limits.ts';
+import { CommandNameCache } from '../protocol/resp-parser.ts';
+import { testServer } from '../test-connection.ts';
+import { TestPlainRequests, TestStore } from '../test-store.ts';
+import { AdmissionQueue } from './admission-queue.ts';
+import { Connection } from './connection.ts';
+import { ReceiptEncoder } from './kv-replies.ts';
+import { runCommand } from './run-command.ts';
+
+const BUDGET_BYTES = 1024 * 1024;
+
+/** A client whose bytes arrive when the test says so. */
+class Conversation {
+  readonly store = new TestStore();
+  readonly plain = new TestPlainRequests(this.store);
+  readonly server = testServer([]);
+  readonly connection: Connection;
+  readonly socket: Duplex;
+  /** What the connection sent, one string for each write. */
+  writes: string[] = [];
+  isReady = true;
+  readonly pipelineMemory = new SharedBudget(BUDGET_BYTES);
+  #flushes: Connection[] = [];
+
+  constructor(limits: Partial<RespLimits> = {}) {
+    this.store.plain = this.plain;
+    this.server.redirect = 'forward';
+    this.server.limits = { ...this.server.limits, ...limits };
+    this.socket = new Duplex({
+      read: () => {},
+      write: (chunk, _encoding, done) => {
+        this.writes.push(chunk.toString('latin1'));
+        done();
+      },
+    });
+    Object.assign(this.socket, { setTimeout() {} });
+    // No time passes, so that no time slice ends before the test ends the turn.
+    const clock = { ...this.server.clock, monotonicMs: () => 0 };
+    this.connection = new Connection(1, this.socket as Socket, {
+      store: this.store,
+      server: this.server,
+      commands: { find: findCommand, run: runCommand },
+      takesPlain: true,
+      log: silentLog,
+      clock,
+      names: new CommandNameCache(),
+      receipts: new ReceiptEncoder(this.store),
+      foundByName: new WeakMap(),
+      hashSeed: 1,
+      drops: { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 },
+      admissionQueue: new AdmissionQueue(this.store, clock),
+      commandMemory: new SharedBudget(BUDGET_BYTES),
+      replyMemory: new SharedBudget(BUDGET_BYTES),
+      pipelineMemory: this.pipelineMemory,
+      isReady: () => this.isReady,
+      flushLater: (connection) => this.#flushes.push(connection),
+      onClosed: () => {},
+    });
+  }
+
+  get sent(): string {
+    return this.writes.join('');
+  }
+
+  receive(bytes: string | Buffer): this {
+    this.socket.emit('data', Buffer.from(bytes as string, 'latin1'));
+    return this;
+  }
+
+  /** Ends the turn of the event loop. */
+  async endTurn(): Promise<void> {
+    for (const connection of this.#flushes.splice(0)) connection.flush();
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+
+  /** Confirms or corrects the open answer with this number. */
+  async answer(index = 0, outcome?: Parameters<ExpectedAnswers['correct']>[1]): Promise<void> {
+    const [answer] = this.plain.unanswered.splice(index, 1);
+    await answer?.(outcome);
+  }
+
+  /** Closes the client's side; everything is answered, and then the connection ends. */
+  async finish(): Promise<this> {
+    this.socket.emit('end');
+    while (!this.socket.writableEnded) {
+      while (this.plain.unanswered.length > 0) await this.answer();
+      await this.endTurn();
+    }
+    return this;
+  }
+}
+
+function command(...words: readonly string[]): string {
+  return `*${words.length}\r\n${words.map((each) => `$${each.length}\r\n${each}\r\n`).join('')}`;
+}
+
+describe('a pipeline over the plain way', () => {
+  const key = fc.constantFrom('a', 'b', 'key:1');
+  const value = fc.oneof(
+    { arbitrary: fc.constantFrom('', '1', '22', 'x'.repeat(50)), weight: 19 },
+    { arbitrary: fc.constant('y'.repeat(17_000)), weight: 1 },
+  );
+  const amounts = ['1', '100', '0', '-1', '01', 'x', '', '9'.repeat(13), '9'.repeat(20)];
+  const amount = fc.constantFrom(...amounts);
+  const ofPlain = fc.oneof(
+    fc.tuple(fc.constantFrom('GET', 'get', 'Get', 'KV.GET', 'kv.get'), key),
+    fc.tuple(fc.constantFrom('SET', 'set', 'KV.PUT'), key, value),
+    fc.tuple(fc.constantFrom('DEL', 'del', 'UNLINK', 'DEX', 'UNLINX'), key),
+    fc.tuple(
+      fc.constantFrom('SET', 'KV.PUT'),
+      ...[key, value, fc.constantFrom('EX', 'px', 'TTL', 'EXAT')],
+      amount,
+    ),
+    fc.tuple(fc.constantFrom('SETEX', 'setex', 'PSETEX'), key, amount, value),
+  );
+  const ofOthers = fc.oneof(
+    fc.tuple(fc.constantFrom('DEL', 'STRLEN', 'EXISTS', 'PEXPIRETIME'), key),
+    fc.tuple(fc.constant('SET'), key, value, fc.constantFrom('NX', 'XX', 'GET', 'nonsense')),
+    fc.tuple(fc.constant('MGET'), key, key),
+    fc.tuple(fc.constantFrom('KV.GET', 'KV\x0eGET'), key, fc.constantFrom('R', 'nonsense'), key),
+    fc.tuple(fc.constant('KV\x0eGET'), key),
+    fc
+      .constantFrom(
+        ...['PING', 'DBSIZE', 'MULTI', 'EXEC', 'HELLO 3', 'HELLO 2', 'SELECT 1', 'SELECT 0'],
+        ...['SELECT 9', 'CLIENT REPLY OFF', 'CLIENT REPLY ON', 'CLIENT REPLY SKIP', 'GET', 'SET a'],
+        ...['nosuch', 'WAIT 0 0', 'CONFIG RESETSTAT', 'GET a b'],
+      )
+      .map((line) => line.split(' ')),
+  );
+  const pipeline = fc.array(
+    fc.oneof({ arbitrary: ofPlain, weight: 4 }, { arbitrary: ofOthers, weight: 1 }),
+    { maxLength: 40 },
+  );
+
+  /** What happens between two chunks, and to plain requests: numbers that choose. */
+  async function repliesOf(
+    bytes: Buffer,
+    choices: readonly number[],
+    { takes, token }: { takes: 'all' | 'some' | 'none'; token: number | undefined },
+  ): Promise<Conversation> {
+    const client = new Conversation({ inFlightMax: 8 });
+    client.store.token = token;
+    let next = 0;
+    const choose = (below: number) => (choices[next++ % choices.length] as number) % below;
+    client.plain.takes = () => takes === 'all' || (takes === 'some' && choose(5) > 0);
+    client.plain.isWrong = () => choose(3) === 0;
+    client.plain.isFinal = () => choose(3) === 0;
+    for (let at = 0; at < bytes.length; ) {
+      const end = at + 1 + choose(choose(3) === 0 ? 40 : 5_000);
+      client.receive(bytes.subarray(at, end));
+      at = end;
+      for (let count = choose(4); count > 0; count--) {
+        const { length } = client.plain.unanswered;
+        if (length > 0) await client.answer(choose(length));
+        if (choose(2) === 0) await client.endTurn();
+      }
+    }
+    return await client.finish();
+  }
+
+  it('answers as over the other one, whatever is confirmed when', async () => {
+    const choices = fc.array(fc.nat(10_000), { minLength: 1, maxLength: 50 });
+    await fc.assert(
+      fc.asyncProperty(
+        pipeline,
+        choices,
+        fc.constantFrom('all', 'some'),
+        fc.constantFrom(undefined, 3_682_442_581_901_313),
+        async (lines, some, takes, token) => {
+          const bytes = Buffer.from(lines.map((words) => command(...words)).join(''), 'latin1');
+          const other = await repliesOf(bytes, [10_000], { takes: 'none', token });
+          const plain = await repliesOf(bytes, some, { takes, token });
+          equal(plain.sent, other.sent);
+          const { session } = plain.connection;
+          equal(session.commandCount, other.connection.session.commandCount);
+          equal(session.lastCommand, other.connection.session.lastCommand);
+          // Some are counted when they arrive, others when they are answered: a reset divides them.
+          if (lines.some((words) => words[1] === 'RESETSTAT')) return;
+          deepEqual(countsOf(plain), countsOf(other));
+        },
+      ),
+      { numRuns: 100 },
+    );
+  });
+
+  function countsOf({ server }: Conversation): unknown {
+    const { byCommand, errors, ...counters } = server.counters;
+    const calls = [...byCommand]
+      .map(([name, { timed, timedMs, histogram, ...counts }]) => [name, counts])
+      .sort();
+    return { ...counters, errors: [...errors].sort(), calls };
+  }
+});
+
+describe('the replies to plain commands', () => {
+  const three = command('SET', 'a', '1') + command('GET', 'a') + command('GET', 'b');
+
+  it('leave in order and in one write, as far as they are confirmed', async () => {
+    const client = new Conversation().receive(command('PING') + three + command('SET', 'c', '1'));
+    await client.answer(2);
+    await client.answer(1);
+    await client.endTurn();
+    deepEqual(client.writes, ['+PONG\r\n']);
+    await client.answer(0);
+    await client.endTurn();
+    deepEqual(client.writes, ['+PONG\r\n', '+OK\r\n$1\r\n1\r\n$-1\r\n']);
+    client.receive(command('PING'));
+    await client.answer(0);
+    await client.endTurn();
+    equal(client.writes[2], '+OK\r\n+PONG\r\n');
+  });
+
+  it('leave at the end of the turn if no other node is asked', async () => {
+    const client = new Conversation({ inFlightMax: 8 });
+    client.plain.isFinal = () => true;
+    client.receive(command('GET', 'b').repeat(12));
+    deepEqual(client.writes, []);
+    await client.endTurn();
+    await client.endTurn();
+    deepEqual(client.writes, ['$-1\r\n'.repeat(12)]);
+  });
+
+  it('are those of the other way where the store corrects them', async () => {
+    const client = new Conversation().receive(three + command('SET', 'c', '2'));
+    const tooFew = { needed: 2, got: 1 };
+    await client.answer(1, { kind: 'no-answer', ...tooFew });
+    await client.answer(2, { kind: 'failed', error: new Error('a bug') });
+    await client.answer(0, { kind: 'indeterminate', ...tooFew });
+    await client.answer(0, { kind: 'failed', error: new KvorumError('DISK_FULL', 'Full', 'Wait') });
+    await client.endTurn();
+    const patterns = [/^-ERR indeterminate/, /^-CLUSTERDOWN/, /^-MISCONF/, /^-ERR internal error$/];
+    const lines = client.sent.split('\r\n');
+    for (const [at, pattern] of patterns.entries()) match(lines[at] as string, pattern);
+    equal(client.server.counters.errorReplies, 4);
+    equal(client.server.counters.byCommand.get('set')?.failed, 2);
+    equal(client.connection.session.lastReceipt, undefined);
+  });
+
+  it('may be large, and stop the connection when there are many', async () => {
+    const limits = { outputBytesMax: 16 * 64 * 1024 };
+    const client = new Conversation(limits);
+    const value = 'v'.repeat(40_000);
+    client.receive(command('SET', 'large', value));
+    await client.endTurn();
+    client.receive(command('GET', 'large').repeat(5));
+    equal(client.plain.unanswered.length, 2);
+    while (client.plain.unanswered.length > 0) {
+      await client.answer();
+      await client.endTurn();
+    }
+    equal(client.sent, `+OK\r\n${`$40000\r\n${value}\r\n`.repeat(5)}`);
+  });
+
+  it('are awaited before the connection closes, but not if it is broken', async () => {
+    const client = new Conversation().receive(three);
+    client.connection.end();
+    await client.endTurn();
+    equal(client.socket.writableEnded, false);
+    equal((await client.finish()).sent, '+OK\r\n$1\r\n1\r\n$-1\r\n');
+    const broken = new Conversation().receive(three);
+    broken.socket.destroy();
+    await broken.endTurn();
+    while (broken.plain.unanswered.length > 0) await broken.answer();
+    await broken.endTurn();
+    equal(broken.sent, '');
+  });
+
+  it('do not wait for another command between them, which keeps its place', async () => {
+    const sets = command('SET', 'a', '1') + command('SET', 'b', '2');
+    const client = new Conversation().receive(sets + command('EXISTS', 'c') + sets);
+    equal(client.plain.unanswered.length, 5);
+    equal((await client.finish()).sent, '+OK\r\n+OK\r\n:0\r\n+OK\r\n+OK\r\n');
+  });
+
+  it('delay only the commands on their own key', async () => {
+    const client = new Conversation().receive(command('GET', 'a') + command('GET', 'b'));
+    client.receive(command('APPEND', 'a', 'x') + command('GET', 'a') + command('SET', 'c', '1'));
+    await client.answer(1);
+    await client.endTurn();
+    equal(client.plain.unanswered.length, 2, 'the first GET and the SET');
+    equal(client.store.valueOf(client.connection.session.keyspace, Buffer.from('a')), undefined);
+    equal((await client.finish()).sent, '$-1\r\n$-1\r\n:1\r\n$1\r\nx\r\n+OK\r\n');
+  });
+
+  it('precede a QUIT, after which nothing is executed', async () => {
+    const client = new Conversation();
+    client.receive(command('SET', 'a', '1') + command('QUIT') + command('SET', 'b', '2'));
+    equal((await client.finish()).sent, '+OK\r\n+OK\r\n');
+    equal(client.store.valueOf(client.connection.session.keyspace, Buffer.from('b')), undefined);
+  });
+
+  it('leave a receipt for WAIT', async () => {
+    const client = new Conversation().receive(three);
+    client.receive(command('WAIT', '2', '100'));
+    equal((await client.finish()).sent, '+OK\r\n$1\r\n1\r\n$-1\r\n:2\r\n');
+  });
+});
+
+describe('the memory of pipelines', () => {
+  it('makes only large values wait while other connections have spent it', async () => {
+    const talk = new Conversation();
+    const large = 'v'.repeat(200_000);
+    talk.receive(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${large.length}\r\n${large}\r\n`);
+    while (talk.sent === '') await talk.endTurn();
+    const getEight = (key: string) => talk.receive(`*2\r\n$3\r\nGET\r\n$1\r\n${key}\r\n`.repeat(8));
+    talk.pipelineMemory.add(BUDGET_BYTES);
+    getEight('s');
+    equal(talk.plain.unanswered.length, 8);
+    getEight('k');
+    equal(talk.plain.unanswered.length, 8 + 1);
+    await talk.finish();
+    equal(talk.sent, `+OK\r\n${'$-1\r\n'.repeat(8)}${`$200000\r\n${large}\r\n`.repeat(8)}`);
+    equal(talk.pipelineMemory.bytes, BUDGET_BYTES, 'the connection has released its part');
+  });
+});

@@ -1,0 +1,533 @@
+// The way of `GET key`, `SET key value`, perhaps with a time to live, and SETEX through a
+// connection, of the same with KV.GET and KV.PUT, and of DEL and UNLINK with one key. Most requests
+// are of this form, so they cost no object, no view of the received bytes and no promise each:
+//
+//   parser ──► store.plain ──► expected reply ──confirmed──► writer
+//
+// The reply is encoded at once from what this node has, and waits until the store has confirmed it
+// or said what it is instead. Replies leave in the order of the commands. Those to KV.GET and
+// KV.PUT end with a receipt, which is added when they leave.
+//
+// All other commands, and requests that the store declines, go through pipeline.ts, which also
+// merges the replies of both paths. A request is taken only if no unfinished command there has its
+// key, so a slow command delays neither the requests before it nor those after it.
+//
+// The store declines a key of which this node is no primary if the client may need a MOVED.
+
+import { ByteSpan } from '../../../base/bytes.ts';
+import type { Clock, Log } from '../../../host/host.ts';
+import {
+  type Dot,
+  type ExpectedAnswers,
+  type Failure,
+  type FoundCopy,
+  type GetOutcome,
+  PlainValue,
+  type Receipt,
+  type Store,
+  type VersionVector,
+  type WriteOutcome,
+  type WriteReceipt,
+} from '../../../node/store.ts';
+import { slotOf } from '../../../ring/slot.ts';
+import { countRead } from '../commands/key-access.ts';
+import { readReply, writeReply } from '../commands/kv-commands.ts';
+import { valueReply, writtenCount, writtenReply } from '../commands/string-commands.ts';
+import type { RespLimits } from '../protocol/limits.ts';
+import { bytesOf, isError, OK, type Reply } from '../protocol/reply.ts';
+import { type PlainName, RespParser } from '../protocol/resp-parser.ts';
+import { COPIED_BYTES_MAX, RespWriter } from '../protocol/resp-writer.ts';
+import { type CallCounts, callsOf, countTime, isNextTimed } from '../session/counters.ts';
+import { mayRunPlain } from '../session/denials.ts';
+import { countError } from '../session/recorded-call.ts';
+import type { RespServerInfo } from '../session/server-state.ts';
+import type { Session } from '../session/session.ts';
+import type { Effect } from './command-order.ts';
+import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
+import { type FastPathReplies, replyOfFailure } from './pipeline.ts';
+
+export interface PlainCommandsParts {
+  readonly session: Session;
+  readonly store: Store;
+  readonly server: RespServerInfo;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Shared by all connections. */
+  readonly receipts: ReceiptEncoder;
+  readonly writer: RespWriter;
+  isReady(): boolean;
+  /** See Pipeline.allowsFastPath(). */
+  allowsFastPath(key: ByteSpan): boolean;
+  /** Called when replies can be released. */
+  onProgress(): void;
+}
+
+/** Longer keys and values go the other way, which counts the memory of large commands. */
+const PLAIN_BYTES_MAX = 16 * 1024;
+
+/** The state of an expected reply: a sum of these. */
+const OPEN = 1;
+const WRITE = 2;
+const FOUND = 4;
+const TIMED = 8;
+/** The reply is not among the encoded ones but in `#others`. */
+const OTHER = 16;
+/** The command is KV.GET or KV.PUT, and the encoded reply lacks its receipt. */
+const KV = 32;
+/** The command is SETEX. */
+const SETEX = 64;
+/** The command is DEL or UNLINK. */
+const DELETE = 128;
+const UNLINK = 256;
+
+interface Name {
+  readonly name: PlainName;
+  /** The bits of the state that identify the command, apart from WRITE. */
+  readonly kind: number;
+}
+
+const NAMES: Readonly<Record<PlainName, Name>> = {
+  get: { name: 'get', kind: 0 },
+  set: { name: 'set', kind: 0 },
+  setex: { name: 'setex', kind: SETEX },
+  'kv.get': { name: 'kv.get', kind: KV },
+  'kv.put': { name: 'kv.put', kind: KV },
+  del: { name: 'del', kind: DELETE },
+  unlink: { name: 'unlink', kind: DELETE + UNLINK },
+};
+
+/** The arguments of the present command. No command keeps them, so all connections share them. */
+const key = new ByteSpan();
+const value = new PlainValue();
+const otherKey = new ByteSpan();
+
+const NO_CHUNK: Buffer = Buffer.alloc(0);
+
+interface TimedCall {
+  /** The received bytes, and where the key is in them: see argumentsAround(). */
+  readonly chunk: Buffer;
+  readonly keyStart: number;
+  readonly counts: CallCounts;
+  readonly fromMs: number;
+}
+
+export class PlainCommands implements ExpectedAnswers, FastPathReplies {
+  readonly isForwarded = false;
+  readonly #parts: PlainCommandsParts;
+  readonly #bytesMax: number;
+  /** The encoded replies that are expected. */
+  readonly #replies = new RespWriter();
+  /** Number of the first reply that has not been released. The arrays begin with it. */
+  #first = 0;
+  #count = 0;
+  readonly #states: number[] = [];
+  /** Where each reply ends in `#replies`. */
+  readonly #ends: number[] = [];
+  /** The received bytes with the key of each request, and where the key is in them. */
+  readonly #chunks: (Buffer | undefined)[] = [];
+  readonly #keyStarts: number[] = [];
+  readonly #keyLengths: number[] = [];
+  readonly #writeReceipts: (WriteReceipt | undefined)[] = [];
+  #open = 0;
+  #openReads = 0;
+  #openDeletes = 0;
+  /** Large and corrected replies, by number. */
+  readonly #others = new Map<number, Reply>();
+  /** Of each KV.GET and KV.PUT that is not released, in their order. */
+  readonly #receipts: Receipt[] = [];
+  /** The present command. Mostly the next one has the same name. */
+  #command = NAMES.get;
+  #otherBytes = 0;
+  readonly #timed = new Map<number, TimedCall>();
+  /**
+   * The command that found the connection idle, while it waits for other nodes or the disk. It is
+   * timed for SLOWLOG without an allocation, so no slow command is missed unless it is pipelined.
+   */
+  readonly #leading = { answer: -1, chunk: NO_CHUNK, keyStart: 0, fromMs: 0 };
+
+  constructor(parts: PlainCommandsParts) {
+    this.#parts = parts;
+    const { argumentsMax, bulkBytesMax, commandBytesMax, keyBytesMax, valueBytesMax } =
+      parts.server.limits;
+    const partMax = Math.min(keyBytesMax, valueBytesMax, bulkBytesMax, commandBytesMax / 4);
+    this.#bytesMax = argumentsMax < 3 ? -1 : Math.min(partMax, PLAIN_BYTES_MAX);
+  }
+
+  /** Number of replies that are not released. */
+  get count(): number {
+    return this.#count;
+  }
+
+  get nextNumber(): number {
+    return this.#first + this.#count;
+  }
+
+  firstOpenNumber(): number {
+    return this.#first + this.#countLeadingFinal(this.#count);
+  }
+
+  conflictsWith(other: Buffer, effect: Effect): boolean {
+    if (this.#open === 0) return false;
+    otherKey.pointAt(other);
+    return effect === 'read'
+      ? this.#hasRequest(otherKey, OPEN + WRITE, OPEN + WRITE)
+      : this.#hasRequest(otherKey, OPEN, OPEN);
+  }
+
+  /** Bytes of the replies that are not released. */
+  get bytes(): number {
+    return this.#replies.length + this.#otherBytes;
+  }
+
+  /**
+   * Begins the next command if it is a plain one. `other`: it goes the way of other commands;
+   * nothing has happened.
+   */
+  take(parser: RespParser): 'taken' | 'incomplete' | 'other' {
+    const { session, server, isReady } = this.#parts;
+    if (session.transaction !== undefined || session.refusedKeyspace !== undefined) return 'other';
+    if (session.replyMode !== 'on' || !isReady()) return 'other';
+    if (server.diagnostics.isAttentive) return 'other';
+    const found = parser.findPlain(key, value, this.#bytesMax);
+    if (found === 'incomplete' || found === 'other') return found;
+    if (!session.account.mayAll && !mayRunPlain(session, found, key)) return 'other';
+    if (!this.#parts.allowsFastPath(key)) return 'other';
+    const lifeMs = parser.plainLifeMs;
+    value.expiresAt = lifeMs === 0 ? 0 : this.#parts.store.wallMs() + lifeMs;
+    const before = this.#count;
+    try {
+      if (!this.#begin(found)) return 'other';
+    } catch (thrown) {
+      // The other way answers what is wrong with the command.
+      if (this.#count === before) return 'other';
+      throw thrown;
+    }
+    parser.skipPlain();
+    return 'taken';
+  }
+
+  /** False if maybeMoved() of run-command.ts might redirect the client. */
+  get mayForward(): boolean {
+    const { server, session } = this.#parts;
+    if (server.redirect === 'forward' || session.isVisit) return true;
+    return server.redirect !== 'moved' && !session.isClusterAware && !session.habit.mayBeOutdated;
+  }
+
+  get valueBytesMax(): number {
+    return this.#command.kind === KV ? COPIED_BYTES_MAX : Number.POSITIVE_INFINITY;
+  }
+
+  expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number {
+    const { value } = found;
+    const state = isFinal ? FOUND : OPEN + FOUND;
+    if (this.#command.kind === KV) {
+      beginFound(this.#kvWriter(), this.#parts.session.keyspace, found, receipt);
+      return this.#expectKv(state, receipt);
+    }
+    if (value.length <= COPIED_BYTES_MAX) {
+      this.#replies.writeSpan(value);
+      return this.#expect(state);
+    }
+    const number = this.#expect(state);
+    this.#setOther(number, Buffer.from(value.view()));
+    return number;
+  }
+
+  expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number {
+    const state = isFinal ? 0 : OPEN;
+    if (this.#command.kind === KV) {
+      const writer = this.#kvWriter();
+      beginMissing(writer, this.#parts.session.keyspace, context, receipt);
+      return this.#expectKv(state, receipt);
+    }
+    this.#replies.protocol = this.#parts.session.protocol;
+    this.#replies.write(null);
+    return this.#expect(state);
+  }
+
+  expectWritten(receipt: WriteReceipt, _: Dot, context: ByteSpan): number {
+    this.#writeReceipts[this.#count] = receipt;
+    if (this.#command.kind === KV) {
+      const writer = this.#kvWriter();
+      beginWritten(writer, this.#parts.session.keyspace, context, receipt);
+      return this.#expectKv(OPEN + WRITE, receipt);
+    }
+    this.#replies.write(OK);
+    return this.#expect(OPEN + WRITE + this.#command.kind);
+  }
+
+  confirm(answer: number): void {
+    this.#countRead(this.#states[answer - this.#first] as number);
+    this.#finish(answer);
+  }
+
+  correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void {
+    const at = answer - this.#first;
+    const isWrite = ((this.#states[at] as number) & WRITE) !== 0;
+    if (isWrite) this.#writeReceipts[at] = outcome.kind === 'ok' ? outcome.receipt : undefined;
+    this.#setOther(answer, this.#replyOf(outcome, this.#states[at] as number));
+    this.#finish(answer);
+  }
+
+  releaseBefore(end: number): boolean {
+    const wanted = end - this.#first;
+    const done = this.#countLeadingFinal(wanted);
+    if (done === 0) return wanted <= 0;
+    const { writer } = this.#parts;
+    this.#rememberWrite(done);
+    if (this.#others.size + this.#receipts.length > 0) this.#releaseSingly(done, writer);
+    else this.#replies.moveTo(writer, this.#ends[done - 1] as number);
+    this.#forget(done);
+    return done === wanted;
+  }
+
+  /** Number of final replies at the front, up to `max`. */
+  #countLeadingFinal(max: number): number {
+    const states = this.#states;
+    let done = 0;
+    while (done < max && ((states[done] as number) & OPEN) === 0) done++;
+    return done;
+  }
+
+  #begin(name: PlainName): boolean {
+    const { clock, session, server, store } = this.#parts;
+    const isGet = name === 'get' || name === 'kv.get';
+    // The other way tells who listens what has happened to the key.
+    if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
+    if (this.#command.name !== name) this.#command = NAMES[name];
+    if (session.habit.isUndecided) session.habit.note(slotOf(key.view()), server.ownSlots);
+    const counts = callsOf(server.counters, this.#command);
+    const isTimed = isNextTimed(counts);
+    const fromMs = isTimed ? clock.monotonicMs() : 0;
+    const at = this.#count;
+    const { limits } = store;
+    // A delete takes effect some time after it has begun, so it overlaps no request for its key.
+    if (this.#openDeletes > 0 && this.#hasRequest(key, OPEN + DELETE, OPEN + DELETE)) return false;
+    const isDelete = (this.#command.kind & DELETE) !== 0;
+    if (isDelete) {
+      if (this.#hasRequest(key, OPEN, OPEN)) return false;
+      if (!store.plain.delete(session.keyspace, key, this)) return false;
+      this.#openDeletes += 1;
+    } else if (isGet) {
+      if (!store.plain.get(session.keyspace, key, this)) return false;
+    } else {
+      // The store may have to read again what it expects, and must not find this value then.
+      if (this.#openReads > 0 && this.#hasRequest(key, OPEN + WRITE, OPEN)) return false;
+      if (limits.isOn && !limits.hasRoom(session.keyspace)) return false;
+      if (!store.plain.put(session.keyspace, key, value, this)) return false;
+    }
+    if (limits.isOn && isGet && !session.isNoTouch) limits.touch(session.keyspace, key);
+    this.#chunks[at] = key.bytes;
+    this.#keyStarts[at] = key.from;
+    this.#keyLengths[at] = key.length;
+    if (isTimed) {
+      server.diagnostics.hotKeys.note(session.keyspace, key.view());
+      this.#timed.set(this.#first + at, { chunk: key.bytes, keyStart: key.from, counts, fromMs });
+      if (((this.#states[at] as number) & OPEN) === 0) this.#countTime(this.#first + at);
+      else (this.#states[at] as number) |= TIMED;
+    } else if (at === 0 && this.#open > 0) {
+      const leading = this.#leading;
+      leading.answer = this.#first;
+      leading.chunk = key.bytes;
+      leading.keyStart = key.from;
+      leading.fromMs = clock.monotonicMs();
+    }
+    counts.calls += 1;
+    server.counters.commands += 1;
+    session.commandCount += 1;
+    session.lastCommand = name;
+    return true;
+  }
+
+  /** Where a reply to KV.GET or KV.PUT is written, to which its receipt is added later. */
+  #kvWriter(): RespWriter {
+    this.#replies.protocol = this.#parts.session.protocol;
+    return this.#replies;
+  }
+
+  #replyOf(outcome: GetOutcome | WriteOutcome | Failure, state: number): Reply {
+    const { log, server, session, store } = this.#parts;
+    if (outcome.kind === 'failed') return replyOfFailure(outcome.error, nameIn(state), log);
+    const isKv = (state & KV) !== 0;
+    if ((state & WRITE) !== 0) {
+      const written = outcome as WriteOutcome;
+      if ((state & DELETE) !== 0) {
+        return writtenCount(written);
+      }
+      return isKv ? writeReply(store, session.keyspace, written) : writtenReply(written);
+    }
+    const read = outcome as GetOutcome;
+    countRead(server.counters, read.kind);
+    return isKv ? readReply(store, session.keyspace, read) : valueReply(read);
+  }
+
+  /** Whether there is a request for `wanted` whose state has exactly `bits` among `mask`. */
+  #hasRequest(wanted: ByteSpan, mask: number, bits: number): boolean {
+    for (let at = 0; at < this.#count; at++) {
+      if (((this.#states[at] as number) & mask) !== bits) continue;
+      if (this.#keyLengths[at] !== wanted.length) continue;
+      if (isKeyAt(wanted, this.#chunks[at] as Buffer, this.#keyStarts[at] as number)) return true;
+    }
+    return false;
+  }
+
+  /** Adds a reply that ends where `#replies` ends; returns its number. */
+  #expect(state: number): number {
+    const at = this.#count++;
+    this.#states[at] = state;
+    this.#ends[at] = this.#replies.length;
+    if ((state & OPEN) === 0) {
+      this.#countRead(state);
+      return this.#first + at;
+    }
+    this.#open += 1;
+    if ((state & WRITE) === 0) this.#openReads += 1;
+    return this.#first + at;
+  }
+
+  #expectKv(state: number, receipt: Receipt): number {
+    this.#receipts.push(receipt);
+    return this.#expect(state + KV);
+  }
+
+  #countRead(state: number): void {
+    if ((state & WRITE) !== 0) return;
+    countRead(this.#parts.server.counters, (state & FOUND) === 0 ? 'missing' : 'found');
+  }
+
+  #setOther(answer: number, reply: Reply): void {
+    const before = this.#others.get(answer);
+    if (before !== undefined) this.#otherBytes -= bytesOf(before);
+    this.#others.set(answer, reply);
+    this.#otherBytes += bytesOf(reply);
+    (this.#states[answer - this.#first] as number) |= OTHER;
+  }
+
+  #finish(answer: number): void {
+    const at = answer - this.#first;
+    const state = this.#states[at] as number;
+    this.#states[at] = state & ~OPEN;
+    this.#open -= 1;
+    if ((state & WRITE) === 0) this.#openReads -= 1;
+    else if ((state & DELETE) !== 0) this.#openDeletes -= 1;
+    if ((state & TIMED) !== 0) this.#countTime(answer);
+    const leading = this.#leading;
+    if (answer === leading.answer) {
+      this.#logIfSlow(leading, this.#parts.clock.monotonicMs() - leading.fromMs);
+      leading.answer = -1;
+      leading.chunk = NO_CHUNK;
+    }
+    if (((this.#states[0] as number) & OPEN) === 0) this.#parts.onProgress();
+  }
+
+  #countTime(answer: number): void {
+    const call = this.#timed.get(answer) as TimedCall;
+    this.#timed.delete(answer);
+    const tookMs = this.#parts.clock.monotonicMs() - call.fromMs;
+    countTime(call.counts, tookMs);
+    this.#logIfSlow(call, tookMs);
+  }
+
+  #logIfSlow({ chunk, keyStart }: Pick<TimedCall, 'chunk' | 'keyStart'>, tookMs: number): void {
+    const { server, session } = this.#parts;
+    const { slowLog } = server.diagnostics;
+    if (!slowLog.isSlow(tookMs)) return;
+    slowLog.offer(argumentsAround(chunk, keyStart, server.limits), tookMs, session);
+  }
+
+  /** Keeps the receipt of the last write among the first `done` commands, for WAIT. */
+  #rememberWrite(done: number): void {
+    for (let at = done - 1; at >= 0; at--) {
+      if (((this.#states[at] as number) & WRITE) === 0) continue;
+      const receipt = this.#writeReceipts[at];
+      if (receipt === undefined) continue;
+      this.#parts.session.lastReceipt = receipt;
+      return;
+    }
+  }
+
+  /** Moves `done` replies, some of which are not among the encoded ones, or lack a receipt. */
+  #releaseSingly(done: number, writer: RespWriter): void {
+    const { receipts, server, session } = this.#parts;
+    let copied = 0;
+    let end = 0;
+    for (let at = 0; at < done; at++) {
+      const state = this.#states[at] as number;
+      const before = end;
+      end = this.#ends[at] as number;
+      if ((state & (OTHER + KV)) === 0) continue;
+      const number = this.#first + at;
+      const receipt = (state & KV) === 0 ? undefined : this.#receipts.shift();
+      this.#replies.copyTo(writer, copied, (state & OTHER) === 0 ? end : before);
+      copied = end;
+      if ((state & OTHER) === 0) {
+        receipts.append(writer, receipt as Receipt, session.protocol);
+        continue;
+      }
+      const reply = this.#takeOther(number);
+      if (isError(reply)) {
+        countError(server.counters, reply.text, 1);
+        callsOf(server.counters, nameIn(state)).failed += 1;
+      }
+      writer.protocol = session.protocol;
+      writer.write(reply);
+    }
+    this.#replies.copyTo(writer, copied, end);
+    this.#replies.drop(end);
+  }
+
+  #takeOther(answer: number): Reply {
+    const reply = this.#others.get(answer) as Reply;
+    this.#others.delete(answer);
+    this.#otherBytes -= bytesOf(reply);
+    return reply;
+  }
+
+  /** Removes the first `done` replies from the arrays. */
+  #forget(done: number): void {
+    const left = this.#count - done;
+    const releasedBytes = this.#ends[done - 1] as number;
+    for (let at = 0; at < left; at++) {
+      const from = at + done;
+      this.#states[at] = this.#states[from] as number;
+      this.#ends[at] = (this.#ends[from] as number) - releasedBytes;
+      this.#writeReceipts[at] = this.#writeReceipts[from];
+      this.#chunks[at] = this.#chunks[from];
+      this.#keyStarts[at] = this.#keyStarts[from] as number;
+      this.#keyLengths[at] = this.#keyLengths[from] as number;
+    }
+    // An idle connection does not keep the memory of its last chunk.
+    for (let at = left; at < this.#count; at++) {
+      this.#writeReceipts[at] = undefined;
+      this.#chunks[at] = undefined;
+    }
+    this.#first += done;
+    this.#count = left;
+  }
+}
+
+/**
+ * The arguments of the plain command whose key begins at `keyStart`. The parser has checked the
+ * command, and nothing before its key contains an asterisk but its first byte.
+ */
+function argumentsAround(chunk: Buffer, keyStart: number, limits: RespLimits): Buffer[] {
+  const parser = new RespParser(limits);
+  parser.push(chunk.subarray(chunk.lastIndexOf('*', keyStart - 1)));
+  return parser.next() ?? [];
+}
+
+function nameIn(state: number): { readonly name: PlainName } {
+  const isWrite = (state & WRITE) !== 0;
+  if ((state & KV) !== 0) return isWrite ? NAMES['kv.put'] : NAMES['kv.get'];
+  if ((state & SETEX) !== 0) return NAMES.setex;
+  if ((state & DELETE) !== 0) return (state & UNLINK) === 0 ? NAMES.del : NAMES.unlink;
+  return isWrite ? NAMES.set : NAMES.get;
+}
+
+/** Whether `wanted` is at `start`. Keys mostly differ at their ends. */
+function isKeyAt(wanted: ByteSpan, bytes: Buffer, start: number): boolean {
+  for (let i = wanted.length - 1; i >= 0; i--) {
+    if (bytes[start + i] !== wanted.bytes[wanted.from + i]) return false;
+  }
+  return true;
+}

@@ -1,0 +1,219 @@
+// Runs a command that was found and whose number of arguments was checked. Before its handler is
+// called, this file checks the rights of the user, looks for a MULTI or a refused SELECT before it,
+// checks the limits for keys and values, and decides about redirection, once for all commands.
+// After MULTI it only queues it.
+
+import { type Slot, splitAddress } from '../../../base/ids.ts';
+import { OUT_OF_MEMORY } from '../../../node/store.ts';
+import { slotOf } from '../../../ring/slot.ts';
+import { isListening } from '../notify/channels.ts';
+import { isNextTracked } from '../notify/tracking.ts';
+import { replyOfRefusal } from '../protocol/error-replies.ts';
+import { error, isError, type Reply } from '../protocol/reply.ts';
+import type { Call, Command } from '../session/command.ts';
+import { addsData, isBarrier, keysOf } from '../session/command-keys.ts';
+import { callsOf } from '../session/counters.ts';
+import { deniedTo } from '../session/denials.ts';
+import { noteRefusal, type OpenTransaction } from '../session/open-transaction.ts';
+import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
+import type { Session } from '../session/session.ts';
+
+/** Commands that run even after MULTI. A second MULTI answers its own error, and so does WATCH. */
+const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
+/** They run alone, and are possible within a transaction all the same. */
+const NEEDS_NO_STORE = ['hello', 'unwatch'];
+/** The most characters that an error repeats of a keyspace name. */
+const SHOWN_CHARACTERS_MAX = 64;
+
+/** Executes and counts a call; rejects only if the store does. */
+export function runCommand(command: Command, call: Call): Reply | Promise<Reply> {
+  const { server, session } = call;
+  const pauseEnd = server.diagnostics.pauseOf(command, session);
+  if (pauseEnd !== undefined) {
+    // Whoever has gone meanwhile would listen for ever.
+    return pauseEnd.then(() => (session.isOver ? null : runCommand(command, call)));
+  }
+  if (session.habit.isUndecided) {
+    for (const key of sampleKeys(command, call)) session.habit.note(slotOf(key), server.ownSlots);
+  }
+  const answer = answerWithoutRunning(command, call);
+  if (answer !== undefined) {
+    if (isError(answer)) callsOf(server.counters, command).rejected += 1;
+    return answer;
+  }
+  const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
+  const { limits } = call.store;
+  if (limits.isOn && addsData(command) && !limits.hasRoom(session.keyspace)) {
+    return runWithRoom(command, call);
+  }
+  return runRecorded(command, isTracked ? { ...call, isTracked } : call, 'client');
+}
+
+/** Runs a write when eviction has made room for it, or refuses it. */
+async function runWithRoom(command: Command, call: Call): Promise<Reply> {
+  const refusal = await call.store.limits.awaitRoom(call.session.keyspace);
+  if (refusal === undefined) return await runRecorded(command, call, 'client');
+  callsOf(call.server.counters, command).rejected += 1;
+  return replyOfRefusal(refusal);
+}
+
+/** An error or QUEUED; undefined if the command is to run. */
+function answerWithoutRunning(command: Command, call: Call): Reply | undefined {
+  const { session } = call;
+  if (!session.account.mayAll) {
+    const denied = deniedTo(command, call);
+    if (denied !== undefined) {
+      noteRefusal(session);
+      return denied;
+    }
+  }
+  const { transaction } = session;
+  if (transaction !== undefined && !RUNS_IN_TRANSACTION.has(command.name)) {
+    return queue(command, call, transaction);
+  }
+  if (session.listening !== undefined && session.protocol === 2) {
+    const refused = refusedWhileListening(command, session);
+    if (refused !== undefined) return refused;
+  }
+  const refused = refusedSelect(command, session);
+  if (refused !== undefined) return refused;
+  if (command.run === undefined) return error(`ERR ${command.name} needs a subcommand`);
+  if (command.keys.first === 0) return undefined;
+  const keys = keysOf(command, call.args);
+  return tooLong(command, call, keys) ?? maybeMoved(call, keys);
+}
+
+/** Keeps a command for EXEC, or refuses it, and then EXEC carries out none. */
+function queue(command: Command, call: Call, transaction: OpenTransaction): Reply {
+  const keys = keysOf(command, call.args);
+  const refused =
+    refusedSelect(command, call.session) ??
+    refusedInTransaction(command) ??
+    tooLong(command, call, keys) ??
+    maybeMoved(call, keys) ??
+    refusedForMemory(command, call);
+  if (refused === undefined) return transaction.queue(command, call.args);
+  transaction.isBroken = true;
+  return refused;
+}
+
+/** Commands that no staged store can serve: they need all keys, or the names of writes. */
+export function needsRealStore(command: Command): boolean {
+  const { name } = command;
+  return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
+}
+
+function refusedForMemory(command: Command, { session, store }: Call): Reply | undefined {
+  const isRefused = addsData(command) && store.limits.isFull(session.keyspace);
+  return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
+}
+
+function refusedInTransaction(command: Command): Reply | undefined {
+  if (!needsRealStore(command)) return undefined;
+  return error(`ERR ${textOf(command)} is not possible between MULTI and EXEC: send it before`);
+}
+
+/**
+ * Refuses commands that follow a refused SELECT. Clients send further commands before they read the
+ * error, and scripts may not read it at all. They were not meant for the previous keyspace.
+ */
+function refusedSelect(command: Command, { refusedKeyspace }: Session): Reply | undefined {
+  if (refusedKeyspace === undefined) return undefined;
+  const { group } = command.docs;
+  if (group === 'connection' || group === 'transactions') return undefined;
+  const asked = refusedKeyspace.slice(0, SHOWN_CHARACTERS_MAX);
+  const why = `${textOf(command)} was not carried out, for SELECT ${asked} before it was refused`;
+  return error(`ERR ${why}: SELECT a keyspace that exists [NO_SUCH_KEYSPACE]`);
+}
+
+/** In RESP2 a client could not tell other replies from the messages of its channels. */
+function refusedWhileListening({ name }: Command, session: Session): Reply | undefined {
+  if (!isListening(session) || /^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)) {
+    return undefined;
+  }
+  const allowed = '(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET';
+  return error(`ERR Can't execute '${name}': only ${allowed} are allowed in this context`);
+}
+
+function textOf({ name }: Command): string {
+  return name.replace('|', ' ').toUpperCase();
+}
+
+/** Checks the sizes of keys and values before any of them is hashed, sent or stored. */
+export function tooLong(command: Command, call: Call, keys: readonly Buffer[]): Reply | undefined {
+  const { keyBytesMax, valueBytesMax } = call.server.limits;
+  for (const key of keys) {
+    if (key.length > keyBytesMax) return keyTooLong(key.length, keyBytesMax);
+  }
+  if (!command.flags.includes('write')) return undefined;
+  for (const word of call.args) {
+    if (word.length > valueBytesMax) return valueTooLarge(word.length, valueBytesMax);
+  }
+  return undefined;
+}
+
+function keyTooLong(length: number, max: number): Reply {
+  const hint = `it has ${length}; name the object by a digest of the key instead`;
+  return error(`ERR key is longer than ${max} bytes (${hint}) [KEY_TOO_LONG]`);
+}
+
+function valueTooLarge(length: number, max: number): Reply {
+  const hint = `it has ${length}; compress it, or split it over several keys`;
+  return error(`ERR value is larger than ${max} bytes (${hint}) [VALUE_TOO_LARGE]`);
+}
+
+/**
+ * Number of remembered redirections. Beyond it the set is cleared, so a redirection may be
+ * repeated.
+ */
+const REMEMBERED_MAX = 16_384;
+const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot");
+
+/**
+ * The redirection that answers this call; undefined if this node executes it.
+ *
+ * A plain client gets its answer from any node, because the store forwards the request. A client
+ * that routes by slots gets MOVED, so that it corrects its slot map, but only once for each slot
+ * and target: if it continues to ask this node, forwarding is better than a loop of redirections. A
+ * slot gets a new target by a new epoch or when its node goes down.
+ *
+ * With `redirect: 'moved'` the answer is always MOVED, as in Redis Cluster; with `'forward'` never.
+ * Clients that route by slots without saying so get it only when slots have moved
+ * (cluster-client-detection.ts).
+ *
+ * Keys of several slots are forwarded, because no single node would be right; only `'moved'`
+ * answers CROSSSLOT, as Redis does.
+ */
+export function maybeMoved(call: Call, keys: readonly Buffer[]): Reply | undefined {
+  const { session, store, server } = call;
+  if (keys.length === 0 || server.redirect === 'forward' || session.isVisit) return undefined;
+  const isForced = server.redirect === 'moved';
+  if (!isForced && !session.isClusterAware && !mayBeMisled(session)) return undefined;
+  const slot = commonSlot(keys);
+  if (slot === undefined) return isForced ? CROSS_SLOT : undefined;
+  const isMisled = mayBeMisled(session) && session.habit.check(slot, server.ownSlots);
+  const route = store.cluster.route(session.keyspace, slot);
+  if (route.isLocal && !isMisled) return undefined;
+  const { id, clientAddress } = route.target;
+  if (!isForced) {
+    const said = `${session.keyspace}:${slot}@${id}`;
+    if (session.movedFrom.has(said)) return undefined;
+    if (session.movedFrom.size >= REMEMBERED_MAX) session.movedFrom.clear();
+    session.movedFrom.add(said);
+  }
+  server.counters.moved++;
+  const { host, port } = splitAddress(clientAddress);
+  return error(`MOVED ${slot} ${host}:${port}`);
+}
+
+function mayBeMisled({ habit, isAlone, transaction, watched }: Session): boolean {
+  return isAlone && habit.mayBeOutdated && transaction === undefined && watched.size === 0;
+}
+
+function commonSlot(keys: readonly Buffer[]): Slot | undefined {
+  const slot = slotOf(keys[0] as Buffer);
+  for (let at = 1; at < keys.length; at++) {
+    if (slotOf(keys[at] as Buffer) !== slot) return undefined;
+  }
+  return slot;
+}

@@ -1,0 +1,106 @@
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
+import type { MemberStatus, OwnedRange } from '../../../node/store.ts';
+import type { Reply } from '../protocol/reply.ts';
+import { TestConnection } from '../test-connection.ts';
+import { TEST_MEMBERS, TestStore } from '../test-store.ts';
+import { SlotNotices } from './slot-notices.ts';
+
+/** A connection that has sent `line`, with the notices that it gets. */
+async function listener(store: TestStore, line: string) {
+  const connection = new TestConnection(store);
+  const { session } = connection;
+  const heard: (readonly Reply[])[] = [];
+  session.protocol = 3;
+  session.push = (message) => heard.push(message);
+  await connection.run(line);
+  return { session, heard, connection };
+}
+
+const ON = 'CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip';
+const WAITING = 'CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none';
+const [self, next, last] = TEST_MEMBERS.map(({ clientAddress }) => clientAddress);
+
+test('clients that want it hear which slots this node has given up, and to whom', async () => {
+  const store = new TestStore();
+  const notices = new SlotNotices(store);
+  const { session, heard } = await listener(store, ON);
+  const silent = await listener(store, 'PING');
+  equal(notices.follow(), false, 'it has given up nothing since it started');
+  const own = store.owners.find(({ owner }) => owner === TEST_MEMBERS[0]?.id) as OwnedRange;
+  const target = TEST_MEMBERS[1]?.id as OwnedRange['owner'];
+  store.owners = store.owners.map((range) => (range === own ? { ...own, owner: target } : range));
+  equal(notices.follow(), true);
+  for (const each of [session, silent.session]) notices.tellOfMove(each);
+  deepEqual(heard[0]?.[2], [[self, next, `${own.from}-${own.to}`]]);
+  deepEqual(silent.heard, []);
+  equal(notices.follow(), false, 'it is said once');
+});
+
+test('a node that stops gives up all slots, with numbers that no other notice has', async () => {
+  const store = new TestStore();
+  const notices = new SlotNotices(store);
+  const { session, heard } = await listener(store, ON);
+  ok(notices.leave());
+  notices.tellOfMove(session);
+  store.nowMs += 1;
+  ok(notices.leave());
+  notices.tellOfMove(session);
+  const [[name, number, moves] = [], [, second] = []] = heard;
+  equal(name, 'SMIGRATED');
+  ok(Number(second) > Number(number) && Number.isSafeInteger(second));
+  const texts = (moves as string[][]).map(([from, to, slots]) => {
+    equal(from, self);
+    ok(to === next || to === last);
+    return slots?.split(',') ?? [];
+  });
+  const counts = texts.flat().map((text) => {
+    const [from = 0, to = from] = text.split('-').map(Number);
+    return to - from + 1;
+  });
+  equal(
+    counts.reduce((sum, count) => sum + count, 0),
+    SLOT_COUNT,
+  );
+  store.members = TEST_MEMBERS.slice(0, 1);
+  equal(notices.leave(), false, 'there is no other node');
+});
+
+test('of a dead node one of the others tells, once', async () => {
+  const store = new TestStore();
+  const notices = new SlotNotices(store);
+  const { session, heard } = await listener(store, ON);
+  deepEqual(notices.followDeaths(), []);
+  const [first, second, dead] = TEST_MEMBERS as [MemberStatus, MemberStatus, MemberStatus];
+  const down = { ...dead, isAlive: false, health: { ...dead.health, state: 'down' as const } };
+  store.members = [first, second, down];
+  store.owners = store.owners.map((range) => {
+    return range.owner === dead.id ? { ...range, owner: second.id } : range;
+  });
+  const another = new SlotNotices(store);
+  deepEqual(another.followDeaths(), [], 'it was dead before');
+  deepEqual(notices.followDeaths(), [dead.id]);
+  ok(notices.bury(dead.id));
+  notices.tellOfMove(session);
+  const [[, , moves] = []] = heard;
+  const told = (moves as string[][]).map(([from, to]) => [from, to]);
+  deepEqual(told, [
+    [last, self],
+    [last, next],
+  ]);
+  deepEqual(notices.followDeaths(), []);
+});
+
+test('who reconnects is told so, unless the connection knows what would be lost', async () => {
+  const store = new TestStore();
+  const notices = new SlotNotices(store);
+  const plain = await listener(store, WAITING);
+  const moved = await listener(store, WAITING);
+  moved.session.keyspace = 1 as KeyspaceNumber;
+  const watching = await listener(store, WAITING);
+  await watching.connection.run('WATCH a');
+  for (const { session } of [plain, moved, watching]) notices.tellToReconnect(session);
+  deepEqual(plain.heard[0]?.slice(2), [0, null]);
+  deepEqual([...moved.heard, ...watching.heard], []);
+});

@@ -1,0 +1,60 @@
+// Accepts the TCP connections of Redis clients. The server sees only the type `Listen`, so the
+// simulator can hand it connections that run on virtual time.
+
+import { createServer, type Server, type Socket } from 'node:net';
+import { KvorumError, messageOf } from '../../../base/errors.ts';
+import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
+import { withCheapReads } from '../../../host/cheap-sockets.ts';
+import type { Log } from '../../../host/host.ts';
+
+/** Binds `address`, and calls `accept` with each connection that arrives there. */
+export type Listen = (address: Address, accept: (socket: Socket) => void) => Promise<Listening>;
+
+export interface Listening {
+  /** The bound address, in which port 0 is replaced by the assigned port. */
+  readonly address: Address;
+  /** Stops accepting connections, and resolves when all accepted connections have closed. */
+  close(): Promise<void>;
+}
+
+const SOCKET_OPTIONS = {
+  noDelay: true,
+  // A client that closes its side still expects the replies to what it sent.
+  allowHalfOpen: true,
+  keepAlive: true,
+  // The default of Redis (tcp-keepalive).
+  keepAliveInitialDelay: 300_000,
+};
+
+/**
+ * `guard` may put TLS in front of the connections. The returned function rejects with PORT_IN_USE,
+ * or with BAD_OPTION if this machine does not have the address.
+ */
+export function tcpListener(log: Log, guard?: (server: Server) => void): Listen {
+  return async (address, accept) => {
+    const server = createServer(SOCKET_OPTIONS, (socket) => accept(withCheapReads(socket)));
+    guard?.(server);
+    const { host, port } = splitAddress(address);
+    await new Promise<void>((resolve, reject) => {
+      server.once('error', (cause) => reject(listenError(address, cause)));
+      server.listen({ host, port }, resolve);
+    });
+    server.removeAllListeners('error');
+    server.on('error', (thrown) => log.warn('accept-failed', { reason: messageOf(thrown) }));
+    const bound = server.address();
+    return {
+      address: joinAddress(host, bound !== null && typeof bound === 'object' ? bound.port : port),
+      close: () => new Promise((resolve) => server.close(() => resolve())),
+    };
+  };
+}
+
+function listenError(address: Address, cause: unknown): KvorumError {
+  const code = (cause as NodeJS.ErrnoException).code;
+  if (code === 'EADDRINUSE') {
+    const fix = 'Stop the process that has it, or choose another with --listen.';
+    return new KvorumError('PORT_IN_USE', `something already listens on ${address}`, fix, cause);
+  }
+  const fix = 'Choose an address of this machine and a port that you may bind with --listen.';
+  return new KvorumError('BAD_OPTION', `cannot listen on ${address}: ${code}`, fix, cause);
+}

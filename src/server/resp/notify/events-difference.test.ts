@@ -1,0 +1,118 @@
+// Sends the commands of testdata/ to redis-server and to our server, and compares what each tells
+// who listens to the events of keys.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { connect, type Socket } from 'node:net';
+import { after, before, it } from 'node:test';
+import { isAvailable, requires } from '../../../../test/support/tools.ts';
+import { TestRedisServer } from '../commands/test-redis-server.ts';
+import type { RespServer } from '../resp-server.ts';
+import { startTestServer } from '../test-resp-server.ts';
+
+const TRANSCRIPTS = ['strings', 'counters', 'ranges', 'bits', 'keys', 'expiry', 'transfer'];
+
+/** Intended differences from Redis, and their reasons. */
+const DIFFERENCES: Readonly<Record<string, readonly string[]>> = {
+  // A key that is named twice is written once.
+  'MSET x 1 x 2': ['keyevent 0 set x', 'keyspace 0 x set'],
+  'MSETNX {x}4 a {x}4 b': [
+    'keyevent 0 new {x}4',
+    'keyevent 0 set {x}4',
+    'keyspace 0 {x}4 new',
+    'keyspace 0 {x}4 set',
+  ],
+  // A value is written although the change to it failed.
+  'BITFIELD m OVERFLOW FAIL INCRBY u2 102 1': ['keyspace 0 m setbit', 'keyevent 0 setbit m'],
+};
+
+let redis: TestRedisServer;
+let kvorum: RespServer;
+
+before(async () => {
+  if (isAvailable('redis7')) redis = await TestRedisServer.start();
+  kvorum = await startTestServer();
+});
+
+after(async () => {
+  await redis?.stop();
+  await kvorum.close();
+});
+
+/** A connection that sends lines, and collects what it hears. */
+class Line {
+  readonly #socket: Socket;
+  #heard = '';
+  #onData: () => void = () => undefined;
+
+  constructor(port: number) {
+    this.#socket = connect(port, '127.0.0.1');
+    this.#socket.on('data', (chunk) => {
+      this.#heard += chunk.toString('latin1');
+      this.#onData();
+    });
+  }
+
+  say(line: string): void {
+    this.#socket.write(`${line}\r\n`);
+  }
+
+  /** What has been heard up to `word`. */
+  async until(word: string): Promise<string> {
+    while (!this.#heard.includes(word)) {
+      await new Promise<void>((resolve) => {
+        this.#onData = resolve;
+      });
+    }
+    const end = this.#heard.indexOf(word);
+    const heard = this.#heard.slice(0, end);
+    this.#heard = this.#heard.slice(end + word.length);
+    return heard;
+  }
+
+  end(): void {
+    this.#socket.destroy();
+  }
+}
+
+const EVENT = /__(keyspace|keyevent)@(\d+)__:(.*)\r\n.*\r\n(.*)/g;
+
+/** The events that each line brings about, such as `set k`. */
+async function eventsOf(port: number, classes: string, lines: readonly string[]) {
+  const speaker = new Line(port);
+  const listener = new Line(port);
+  speaker.say(`CONFIG SET notify-keyspace-events ${classes}`);
+  speaker.say('FLUSHALL');
+  speaker.say('PING ready');
+  await speaker.until('ready');
+  listener.say('PSUBSCRIBE __key*');
+  await listener.until(':1\r\n');
+  const lists: { readonly line: string; readonly events: readonly string[] }[] = [];
+  for (const [place, line] of lines.entries()) {
+    speaker.say(line);
+    speaker.say(`PING done${place}.`);
+    await speaker.until(`done${place}.`);
+    speaker.say(`PUBLISH __keys end${place}.`);
+    const heard = (await listener.until(`end${place}.`)).matchAll(EVENT);
+    const all = [...heard].map((each) => each.slice(1).join(' '));
+    // Redis notices an expired key when it is read; here the node that leads it tells of it.
+    const events = all.filter((event) => !event.includes('expired'));
+    // The keys of one command are written in no particular order.
+    lists.push({ line, events: line.startsWith('MSET') ? events.sort() : events });
+  }
+  for (const each of [speaker, listener]) each.end();
+  return lists;
+}
+
+for (const name of TRANSCRIPTS) {
+  it(`${name}: the events equal redis-server's`, requires('redis7'), async () => {
+    const file = new URL(`../commands/testdata/${name}.txt`, import.meta.url);
+    const lines = readFileSync(file, 'latin1').trimEnd().split('\n');
+    const theirs = await eventsOf(redis.port, 'KEAmn', lines);
+    const ours = await eventsOf(Number(kvorum.address.split(':')[1]), 'KEAmn', lines);
+    const expected = theirs.map(({ line, events }) => {
+      return { line, events: DIFFERENCES[line] ?? events };
+    });
+    assert.deepEqual(ours, expected);
+  });
+}

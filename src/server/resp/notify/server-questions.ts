@@ -1,0 +1,130 @@
+// What the Redis servers of the nodes ask each other about channels. It travels in `ask-server` and
+// `server-says` (docs/wire-protocol.md).
+//
+//   u8 kind │ u8 scope: 0 channels, 1 patterns, 2 sharded channels
+//   0 publish  bytes channel │ bytes message     → varint: how often it was delivered
+//   1 count    varint how many │ bytes name*     → varint* listeners of each
+//   2 names                                      → varint how many │ bytes name*
+//   3 events   (bytes channel │ bytes message)*  → nothing: what has happened to keys
+//   4 notify   bytes: classes of events          → nothing: CONFIG SET, with an earlier release
+//   5 and 6 are in notify/write-news.ts, 7 to 9 in shared/
+
+import {
+  ByteReader,
+  ByteWriter,
+  badBytes,
+  storeVarint,
+  VARINT_BYTES_MAX,
+} from '../../../base/bytes.ts';
+import type { Channels, Scope } from './channels.ts';
+import { eventClassesIn } from './event-classes.ts';
+import { WATCH, WRITTEN, type WriteNews } from './write-news.ts';
+
+export interface Said {
+  readonly channel: Buffer;
+  readonly message: Buffer;
+}
+
+export type Question =
+  | {
+      readonly kind: 'publish';
+      readonly scope: 'channels' | 'shardChannels';
+      readonly channel: Buffer;
+      readonly message: Buffer;
+    }
+  | { readonly kind: 'count'; readonly scope: Scope; readonly names: readonly Buffer[] }
+  | { readonly kind: 'names'; readonly scope: Scope }
+  | { readonly kind: 'events'; readonly said: readonly Said[] }
+  | { readonly kind: 'notify'; readonly classes: string };
+
+/** What questions of other nodes are about. */
+export interface Asked {
+  readonly channels: Channels;
+  readonly settings: { set(name: 'notify-keyspace-events', classes: string): void };
+  readonly tracking: { readonly news: Pick<WriteNews, 'answer'> };
+}
+
+const KINDS = ['publish', 'count', 'names', 'events', 'notify'] as const;
+const SCOPES = ['channels', 'patterns', 'shardChannels'] as const;
+
+export function encodeQuestion(question: Question): Buffer {
+  const w = new ByteWriter();
+  w.u8(KINDS.indexOf(question.kind));
+  w.u8('scope' in question ? SCOPES.indexOf(question.scope) : 0);
+  if (question.kind === 'publish') writeSaid(w, question);
+  else if (question.kind === 'count') writeNames(w, question.names);
+  else if (question.kind === 'events') for (const said of question.said) writeSaid(w, said);
+  else if (question.kind === 'notify') w.bytes(Buffer.from(question.classes));
+  return w.view();
+}
+
+/** Answers for the clients of this node. Throws BAD_BYTES. */
+export function answerQuestion({ channels, settings, tracking }: Asked, question: Buffer): Buffer {
+  const r = new ByteReader(question);
+  const number = r.u8();
+  if (number === WATCH || number === WRITTEN) return tracking.news.answer(number, r);
+  const kind = KINDS[number];
+  const scope = SCOPES[r.u8()];
+  if (kind === undefined || scope === undefined) throw badBytes('an unknown question of a server');
+  const w = new ByteWriter();
+  if (kind === 'publish') {
+    if (scope === 'patterns') throw badBytes('a message for a pattern');
+    w.varint(channels.publish(scope, r.bytes(), r.bytes()));
+  } else if (kind === 'count') {
+    for (const name of readNames(r)) w.varint(channels.count(scope, name));
+  } else if (kind === 'names') writeLatin1Names(w, channels.names(scope));
+  else if (kind === 'events') {
+    while (r.left > 0) channels.publish('channels', r.bytes(), r.bytes());
+  } else {
+    const classes = eventClassesIn(r.bytes().toString('latin1'));
+    if (classes === undefined) throw badBytes('an unknown class of events');
+    settings.set('notify-keyspace-events', classes);
+  }
+  return w.view();
+}
+
+function writeSaid(w: ByteWriter, { channel, message }: Said): void {
+  w.bytes(channel);
+  w.bytes(message);
+}
+
+/** The sums of the numbers in each answer, place by place. */
+export function sumOf(own: readonly number[], answers: readonly Buffer[]): number[] {
+  const sums = [...own];
+  for (const answer of answers) {
+    const r = new ByteReader(answer);
+    for (let place = 0; place < sums.length && r.left > 0; place++) {
+      sums[place] = (sums[place] as number) + r.varint();
+    }
+  }
+  return sums;
+}
+
+/** Yields this node's names, which are latin1 strings, and then those of each answer. */
+export function* allNames(own: readonly string[], answers: readonly Buffer[]): Generator<Buffer> {
+  for (const name of own) yield Buffer.from(name, 'latin1');
+  for (const answer of answers) yield* readNames(new ByteReader(answer));
+}
+
+/** Writes what writeNames() would, without a Buffer for each of half a million names. */
+function writeLatin1Names(w: ByteWriter, names: readonly string[]): void {
+  const bytes = names.reduce((sum, { length }) => sum + VARINT_BYTES_MAX + length, 0);
+  const encoded = Buffer.allocUnsafe(bytes);
+  let at = 0;
+  for (const name of names) {
+    at = storeVarint(encoded, at, name.length);
+    at += encoded.write(name, at, 'latin1');
+  }
+  w.varint(names.length);
+  w.raw(encoded.subarray(0, at));
+}
+
+function writeNames(w: ByteWriter, names: readonly Buffer[]): void {
+  w.varint(names.length);
+  for (const name of names) w.bytes(name);
+}
+
+function* readNames(r: ByteReader): Generator<Buffer> {
+  if (r.left === 0) return;
+  for (let left = r.varint(); left > 0; left--) yield r.bytes();
+}

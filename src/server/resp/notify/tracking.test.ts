@@ -1,0 +1,102 @@
+import { deepEqual, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { nodeClock } from '../../../host/node-clock.ts';
+import { nodeRandom } from '../../../host/node-random.ts';
+import { ServerLink } from '../../../node/server-link.ts';
+import type { CopyChange } from '../../../node/store.ts';
+import { testAccess } from '../../access/test-access.ts';
+import { newSession } from '../session/session.ts';
+import { Tracking } from './tracking.ts';
+
+const keyspace = 0 as KeyspaceNumber;
+const account = testAccess({ clock: nodeClock() }).newcomer;
+const place = { account, remoteAddress: '', localAddress: '', connectedAtMs: 0 };
+const TRACKER = {
+  ...{ redirect: 0, choice: undefined, isNoLoop: false, caching: undefined },
+  ...{ isBroken: false, hasNothing: false, known: new Map() },
+};
+
+/** A node on which the test says what has changed. */
+class TestLink extends ServerLink {
+  changed: ((change: CopyChange | undefined) => void) | undefined;
+
+  override hearChanges(onChange: TestLink['changed']): void {
+    this.changed = onChange;
+  }
+}
+
+test('clients that have gone are not remembered with a key that others go on reading', async () => {
+  const clock = nodeClock();
+  const tracking = new Tracking(
+    { servers: new TestLink(), keyspaces: [] },
+    { clock, random: nodeRandom() },
+  );
+  const key = Buffer.from('settings');
+  const sessions = Array.from({ length: 100 }, (_, id) => newSession({ ...place, id }));
+  for (const session of sessions) {
+    await tracking.start(session, { ...TRACKER, prefixes: undefined });
+    tracking.reads(session, keyspace, key);
+    if (session.id > 0) tracking.stop(session);
+  }
+  tracking.news.stop();
+  ok(tracking.readersOf(keyspace, key) <= 4);
+});
+
+test('who hears of all keys hears each time that some may have been missed', async () => {
+  const clock = nodeClock();
+  const link = new TestLink();
+  const tracking = new Tracking({ servers: link, keyspaces: [] }, { clock, random: nodeRandom() });
+  const heard: string[] = [];
+  for (const [id, prefixes] of [undefined, ['']].entries()) {
+    const session = newSession({ ...place, id });
+    session.protocol = 3;
+    session.push = (message) => heard.push(`${id} ${message.join(' ')}`);
+    await tracking.start(session, { ...TRACKER, prefixes, known: new Map() });
+  }
+  link.changed?.(undefined);
+  // The second client may have read keys with other connections in between.
+  link.changed?.(undefined);
+  tracking.news.stop();
+  deepEqual(heard, ['0 invalidate ', '1 invalidate ', '1 invalidate ']);
+});
+
+test('past the limit for keys, clients forget those that were read first', async () => {
+  const tracking = new Tracking(
+    { servers: new TestLink(), keyspaces: [] },
+    { clock: nodeClock(), random: nodeRandom() },
+  );
+  tracking.keysMax = 1_000;
+  const session = newSession({ ...place, id: 1 });
+  session.protocol = 3;
+  const heard: string[] = [];
+  session.push = (message) => heard.push(String(message[1]));
+  await tracking.start(session, { ...TRACKER, prefixes: undefined, known: new Map() });
+  for (let n = 0; n < 3_000; n++) tracking.reads(session, keyspace, Buffer.from(`key ${n}`));
+  tracking.news.stop();
+  ok(heard.length >= 2_000 && heard.length <= 2_010);
+  deepEqual(
+    heard,
+    heard.map((_, n) => `key ${n}`),
+  );
+});
+
+test('long keys fill the table by their bytes, and the oldest are invalidated', async () => {
+  const link = new TestLink();
+  const host = { clock: nodeClock(), random: nodeRandom() };
+  const tracking = new Tracking({ servers: link, keyspaces: [] }, host);
+  tracking.bytesMax = 100_000;
+  const session = newSession({ ...place, id: 1 });
+  const invalidated: unknown[] = [];
+  session.protocol = 3;
+  session.push = ([, names]) => invalidated.push(...(names as Buffer[]));
+  await tracking.start(session, { ...TRACKER, prefixes: undefined, known: new Map() });
+  const keys = Array.from({ length: 30 }, (_, index) => Buffer.alloc(10_000, index));
+  for (const key of [...keys, ...keys.slice(21)]) tracking.reads(session, keyspace, key);
+  deepEqual(invalidated, keys.slice(0, 21));
+  // Keys that have changed leave the table, and their memory is free again.
+  for (const key of keys.slice(21)) link.changed?.({ keyspace, key, actor: 1, counter: 1 });
+  for (const key of keys.slice(0, 9)) tracking.reads(session, keyspace, key);
+  tracking.news.stop();
+  deepEqual(invalidated, keys);
+});

@@ -1,0 +1,156 @@
+// Error replies. An error is one line: a word that Redis clients act upon, the text of Redis if it
+// has one, our text with numbers and advice, and our error code in brackets.
+//
+// Clients decide by the first word whether to retry. It is chosen by what a blind retry would do:
+//
+//   outcome                    first word    what clients do
+//   nothing was written        NOREPLICAS    go-redis retries, which is safe
+//   refused by a full disk     MISCONF       no client retries: an operator must act
+//   refused by maxmemory       OOM           no client retries: keys must be deleted first
+//   indeterminate write        ERR           no client retries: the caller must decide
+//   too few answers to a read  CLUSTERDOWN   ioredis, redis-py and go-redis wait, refresh the slot
+//                                            map and retry, which is safe for a read
+//   the node is busy           TRYAGAIN      ioredis, redis-py and go-redis pause and retry
+
+import { type ErrorCode, KvorumError, lineOf } from '../../../base/errors.ts';
+import type { ChangeOutcome, NoAnswer, WriteOutcome } from '../../../node/store.ts';
+import { placeText } from '../../explanation-text.ts';
+import { type FailedWrite, type FailureCause, findCause } from '../../write-failure.ts';
+import { commonError, error, isError, OK, type Reply } from './reply.ts';
+
+const GENERIC = 'ERR';
+const DISK = 'MISCONF Errors writing to the disk.';
+/** ioredis, redis-py and go-redis pause and retry automatically. */
+const BUSY = 'TRYAGAIN The node cannot keep up.';
+const OOM = "OOM command not allowed when used memory > 'maxmemory'.";
+const NOT_SERVED = 'CLUSTERDOWN Hash slot not served.';
+
+const WORDS: Readonly<Record<ErrorCode, string>> = {
+  BAD_BYTES: GENERIC,
+  BAD_CONTEXT: GENERIC,
+  BAD_MERGE: GENERIC,
+  BAD_OPTION: GENERIC,
+  CLOSED: NOT_SERVED,
+  CONFIRMATION_REQUIRED: GENERIC,
+  CORRUPTION: GENERIC,
+  DIRECTORY_LOCKED: GENERIC,
+  DISK_FULL: DISK,
+  FOREIGN_DIRECTORY: GENERIC,
+  HINTS_FULL: BUSY,
+  INDETERMINATE: GENERIC,
+  IO_ERROR: DISK,
+  JOB_FAILED: GENERIC,
+  KEY_TOO_LONG: GENERIC,
+  LEVEL_IMPOSSIBLE: GENERIC,
+  LOGIN_REFUSED: GENERIC,
+  LOG_POISONED: DISK,
+  MERGE_FAILED: GENERIC,
+  NEWER_FORMAT: GENERIC,
+  NOT_ENOUGH_REPLICAS: 'NOREPLICAS Not enough good replicas to write.',
+  NOT_PERMITTED: GENERIC,
+  NO_ANSWER: NOT_SERVED,
+  NO_SUCH_KEYSPACE: GENERIC,
+  OLDER_FORMAT: GENERIC,
+  OUT_OF_MEMORY: OOM,
+  OVERLOADED: BUSY,
+  PLACEMENT_IMPOSSIBLE: GENERIC,
+  PORT_IN_USE: GENERIC,
+  SCALING_FAILED: GENERIC,
+  TOO_MANY_SIBLINGS: GENERIC,
+  UNLAWFUL_MERGE: GENERIC,
+  UNREACHABLE: NOT_SERVED,
+  VALUE_TOO_LARGE: GENERIC,
+};
+
+const UNSERVED = /\[(INDETERMINATE|NO_ANSWER|NOT_ENOUGH_REPLICAS|OVERLOADED|UNREACHABLE)\]$/;
+
+const refusals = new WeakMap<KvorumError, Reply>();
+
+/** The reply for a preallocated error that refuses many requests; its encoding is kept. */
+export function replyOfRefusal(refusal: KvorumError): Reply {
+  const known = refusals.get(refusal);
+  if (known !== undefined) return known;
+  const reply = commonError(errorText(refusal.code, lineOf(refusal)));
+  refusals.set(refusal, reply);
+  return reply;
+}
+
+/** The reply for a thrown error; undefined if it is not a KvorumError, which means a bug. */
+export function replyOfThrown(thrown: unknown): Reply | undefined {
+  if (!(thrown instanceof KvorumError)) return undefined;
+  return replyOf(thrown.code, lineOf(thrown));
+}
+
+/** `text`: what happened and what to do. */
+export function replyOf(code: ErrorCode, text: string): Reply {
+  return error(errorText(code, text));
+}
+
+/** `text`: what happened and what to do. */
+export function errorText(code: ErrorCode, text: string): string {
+  return `${WORDS[code]} ${text} [${code}]`;
+}
+
+/** Whether the cluster did not get a command done, although nothing is wrong with it. */
+export function isUnserved(reply: Reply): boolean {
+  return isError(reply) && UNSERVED.test(reply.text);
+}
+
+/** To a change that the cluster decides, of its `things`. */
+export function changeReply(outcome: ChangeOutcome, things: string): Reply {
+  if (outcome.kind === 'decided') return OK;
+  if (outcome.kind === 'unknown-to') {
+    const names = outcome.members.join(', ');
+    const what = `${names}: the release there knows no ${things}; nothing was changed`;
+    return replyOf('BAD_OPTION', `${what} (Update these nodes first.)`);
+  }
+  const { needed, voters } = outcome;
+  const what = `fewer than ${needed} of ${voters.join(', ')} agreed in time`;
+  return replyOf('INDETERMINATE', `${what}, and they decide (Ask again, which is safe.)`);
+}
+
+export type Unwritten = FailedWrite;
+
+export function noAnswer(outcome: NoAnswer): Reply {
+  const { needed, got, isBehind, isRebuilding } = outcome;
+  if (isBehind) {
+    const why = `${got} answered, but know less than the session has seen; safe to retry`;
+    return replyOf('NO_ANSWER', `(${why})`);
+  }
+  // In a linearizable keyspace enough nodes may be there, and the one that leads is slow.
+  if (got >= needed) return replyOf('NO_ANSWER', '(the leader of the key is slow; safe to retry)');
+  const others = isRebuilding ? ', others are being rebuilt' : '';
+  const numbers = `R=${needed}${placeText(outcome)}, ${got} answered${others}; safe to retry`;
+  return replyOf('NO_ANSWER', `(${numbers})`);
+}
+
+/** For commands that can answer only one value, if the siblings could not be merged. */
+export function unmerged(why: string): Reply {
+  const advice = 'KV.GET shows them all; KV.PUT with its context resolves them';
+  return replyOf('MERGE_FAILED', `the siblings could not be merged: ${why} (${advice})`);
+}
+
+export function unwritten(outcome: Unwritten): Reply {
+  const { code, message } = describeUnwritten(outcome);
+  if (outcome.kind === 'indeterminate') {
+    const advice = 'it may or may not appear: read it back before writing again';
+    return replyOf(code, `indeterminate: ${advice} (${message})`);
+  }
+  if (outcome.why !== undefined) return replyOf(code, message);
+  return replyOf(code, `(${message}; nothing was written; safe to retry)`);
+}
+
+/** The cause of a failed write, without advice. */
+export function describeUnwritten(outcome: Unwritten): FailureCause {
+  if (outcome.kind === 'not-applied' && outcome.why !== undefined) return outcome.why;
+  const counts = `W=${outcome.needed}${placeText(outcome)}, ${outcome.got}`;
+  const tooFew: FailureCause =
+    outcome.kind === 'indeterminate'
+      ? { code: 'INDETERMINATE', message: `${counts} confirmed in time` }
+      : { code: 'NOT_ENOUGH_REPLICAS', message: `${counts} reachable` };
+  return findCause(outcome) ?? tooFew;
+}
+
+export function isUnwritten(outcome: WriteOutcome): outcome is Unwritten {
+  return outcome.kind === 'not-applied' || outcome.kind === 'indeterminate';
+}

@@ -1,0 +1,124 @@
+// The reply of a Redis command as plain values, which the writer encodes as RESP2 or RESP3.
+//
+//   Buffer, string → bulk string     number, bigint → integer     null → null     array → array
+
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+
+export type Reply = Buffer | string | number | bigint | null | readonly Reply[] | ReplyNode;
+
+export type ReplyNode =
+  /** `encoded` is the whole line as it is sent, if that is kept or is not the UTF-8 of `text`. */
+  | { readonly kind: 'simple'; readonly text: string; readonly encoded?: Buffer }
+  /** `text` begins with the word that clients match: `ERR …`, `WRONGTYPE …`. */
+  | { readonly kind: 'error'; readonly text: string; readonly encoded?: Buffer }
+  /** A map in RESP3, a flat array in RESP2. */
+  | { readonly kind: 'map'; readonly entries: readonly (readonly [Reply, Reply])[] }
+  /** A set in RESP3, an array in RESP2. */
+  | { readonly kind: 'set'; readonly items: readonly Reply[] }
+  /** Plain text: verbatim in RESP3, a bulk string in RESP2. */
+  | { readonly kind: 'verbatim'; readonly text: string; readonly format?: string }
+  /** True or false in RESP3, 1 or 0 in RESP2. */
+  | { readonly kind: 'boolean'; readonly value: boolean }
+  /** A number as text: `double` and `big-number` in RESP3, a bulk string in RESP2. */
+  | { readonly kind: 'double' | 'big-number'; readonly text: string }
+  /** A null array: `*-1` in RESP2, null in RESP3. */
+  | { readonly kind: 'null-array' }
+  | StreamedArray
+  /** Messages beside the replies: pushes in RESP3, arrays in RESP2. */
+  | { readonly kind: 'pushes'; readonly messages: readonly (readonly Reply[])[] }
+  /** No reply is sent (CLIENT REPLY OFF). */
+  | { readonly kind: 'silence' };
+
+/** An array of any size, whose items are produced as fast as the client reads them. */
+export interface StreamedArray {
+  readonly kind: 'streamed-array';
+  /** Number of all items. */
+  readonly count: number;
+  /** The next items; undefined after the last. An item that failed is an error. */
+  next(): Promise<readonly Reply[] | undefined>;
+}
+
+/** A streamed array; a plain one if its first part contains all items. */
+export function streamedArray(
+  count: number,
+  next: () => MaybePromise<readonly Reply[] | undefined>,
+): MaybePromise<Reply> {
+  return thenOrNow(next(), (first): Reply => {
+    // Nothing is sent yet, so a failed item still fails the whole command.
+    const failed = first?.find(isError);
+    if (failed !== undefined) return failed;
+    if (first === undefined || first.length === count) return first ?? [];
+    let isFirst = true;
+    const all = async () => {
+      if (!isFirst) return next();
+      isFirst = false;
+      return first;
+    };
+    return { kind: 'streamed-array', count, next: all };
+  });
+}
+
+/** Approximate memory of the reply: the bytes of its values. */
+export function bytesOf(reply: Reply): number {
+  if (reply === null || typeof reply !== 'object') return 0;
+  if (reply instanceof Uint8Array) return reply.length;
+  let bytes = 0;
+  if (!('kind' in reply)) for (const item of reply) bytes += bytesOf(item);
+  else if (reply.kind === 'map') for (const [, item] of reply.entries) bytes += bytesOf(item);
+  else if (reply.kind === 'simple') bytes = reply.text.length;
+  else if (reply.kind === 'pushes') for (const item of reply.messages) bytes += bytesOf(item);
+  return bytes;
+}
+
+export const OK: Reply = { kind: 'simple', text: 'OK' };
+
+export function simple(text: string): Reply {
+  return { kind: 'simple', text };
+}
+
+export function error(text: string): Reply {
+  return { kind: 'error', text };
+}
+
+/**
+ * An error that repeats bytes of the request unchanged, as Redis does. `byteString` has one
+ * character for each byte. Line ends become spaces, because an error is one line.
+ */
+export function errorWithBytes(byteString: string): Reply {
+  return lineWithBytes('error', byteString);
+}
+
+/** The same for either kind of reply that is one line. */
+export function lineWithBytes(kind: 'simple' | 'error', byteString: string): Reply {
+  const line = byteString.replace(/[\r\n]/g, ' ');
+  const encoded = Buffer.from(`${kind === 'error' ? '-' : '+'}${line}\r\n`, 'latin1');
+  return { kind, text: encoded.toString('utf8', 1, encoded.length - 2), encoded };
+}
+
+/** An error that is sent often, so its encoding is kept. `text` is one line. */
+export function commonError(text: string): Reply {
+  return { kind: 'error', text, encoded: Buffer.from(`-${text}\r\n`) };
+}
+
+export function map(entries: readonly (readonly [Reply, Reply])[]): Reply {
+  return { kind: 'map', entries };
+}
+
+export function isError(reply: Reply): reply is Extract<Reply, { readonly kind: 'error' }> {
+  return typeof reply === 'object' && reply !== null && 'kind' in reply && reply.kind === 'error';
+}
+
+export function isPushes(reply: Reply): reply is Extract<ReplyNode, { kind: 'pushes' }> {
+  return typeof reply === 'object' && reply !== null && 'kind' in reply && reply.kind === 'pushes';
+}
+
+/** The reply with all items of a streamed array, as a client receives it. */
+export async function wholeReply(reply: Reply): Promise<Reply> {
+  if (reply === null || typeof reply !== 'object' || !('kind' in reply)) return reply;
+  if (reply.kind !== 'streamed-array') return reply;
+  const items: Reply[] = [];
+  for (let piece = await reply.next(); piece !== undefined; piece = await reply.next()) {
+    items.push(...piece);
+  }
+  return items;
+}

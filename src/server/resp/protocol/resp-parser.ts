@@ -1,0 +1,692 @@
+// Parses the bytes of a client into commands: RESP arrays of bulk strings, and inline commands.
+//
+//   *2\r\n            $3\r\n        GET\r\n   $5\r\n        hello\r\n
+//   #argumentsLeft    #bulkLength   body      #bulkLength  body          state between two chunks
+//
+// Arguments are views of the chunks in which they arrived. Only an element that spans two chunks is
+// copied, to a buffer of our own. That buffer doubles up to the declared length of the element but
+// never exceeds twice the received bytes, so a client cannot make us allocate memory by declaring a
+// large length. It is only appended to, so views of it stay valid as well.
+//
+// A command that exceeds a limit is read past without being stored. next() then answers a command
+// without arguments, takeRefusal() has the error for the client, and the connection stays open.
+//
+// Most requests are `GET key` or `SET key value`, perhaps with a time to live, SETEX, or the same
+// with KV.GET and KV.PUT. findPlain() recognizes them where they stand, without an object for the
+// command or its arguments.
+//
+// The division into chunks affects neither commands nor errors. Protocol errors have the texts of
+// Redis. We are stricter in one point: a length line and a body must end in CR LF. After a protocol
+// error nothing more is parsed.
+
+import { ByteSpan } from '../../../base/bytes.ts';
+import type { RespLimits } from './limits.ts';
+
+const LF = 0x0a;
+const CR = 0x0d;
+const DOLLAR = 0x24;
+const ASTERISK = 0x2a;
+const ZERO = 0x30;
+
+const EMPTY = Buffer.alloc(0);
+
+/** Results of reading a length line other than a length. */
+const NEGATIVE = -1;
+const INVALID = -2;
+const INCOMPLETE = -3;
+/** Represents every larger length: it exceeds all limits and is still a small integer. */
+const HUGE = 2 ** 30 - 1;
+/**
+ * The default of Redis' proto-max-bulk-len. A client that announces a longer argument does not
+ * speak this protocol.
+ */
+const SKIPPED_BYTES_MAX = 512 * 1024 ** 2;
+/** Memory of an argument in addition to its bytes, measured with a million of them. */
+const ARGUMENT_BYTES = 150;
+const REFUSED: Buffer[] = [];
+/** Longer blank lines are parsed as inline commands without words. */
+const BLANK_LINE_BYTES_MAX = 32;
+
+/** The beginnings of plain requests. Clients may write the name in capitals. */
+const GET = beginningOf('get', 2);
+const SET = beginningOf('set', 3);
+const SETEX = beginningOf('setex', 4);
+const KV_GET = beginningOf('kv.get', 2);
+const KV_PUT = beginningOf('kv.put', 3);
+const DEL = beginningOf('del', 2);
+const UNLINK = beginningOf('unlink', 2);
+const SET_WITH_LIFE = beginningOf('set', 5);
+const KV_PUT_WITH_LIFE = beginningOf('kv.put', 5);
+/** Where the numbers of words and of letters are, and the first letter of the name. */
+const WORDS_AT = 1;
+const LETTERS_AT = 5;
+const NAME_AT = 8;
+/** 31 years. A longer time may be a mistake, which next() leaves to the command. */
+const LIFE_MS_MAX = 10 ** 12;
+/** Milliseconds by name. */
+const LIFE_UNITS: Readonly<Record<string, number | undefined>> = { EX: 1_000, PX: 1 };
+const KV_LIFE_UNITS: typeof LIFE_UNITS = { TTL: 1 };
+/** So many digits fit a double. */
+const MAX_SAFE_DIGITS = 15;
+const CAPITAL_BIT = 0x20;
+const LETTER_A = 0x61;
+
+/** For clients that have not logged in; both as in Redis. */
+const LOGIN_ARGUMENTS_MAX = 10;
+const LOGIN_BYTES_MAX = 16 * 1024;
+
+export type PlainName = 'get' | 'set' | 'setex' | 'kv.get' | 'kv.put' | 'del' | 'unlink';
+
+function beginningOf(name: PlainName, words: number) {
+  return { name, head: Buffer.from(`*${words}\r\n$${name.length}\r\n${name}\r\n`) };
+}
+
+/** What findPlain() found. `incomplete`: more bytes are needed to tell. */
+export type FoundPlain = PlainName | 'incomplete' | 'other';
+
+export type ParserLimits = Pick<
+  RespLimits,
+  'argumentsMax' | 'bulkBytesMax' | 'inlineBytesMax' | 'commandBytesMax'
+>;
+
+export class RespParser {
+  readonly #limits: ParserLimits;
+  readonly #names: CommandNameCache;
+  readonly #isKnown: () => boolean;
+  /** Unparsed bytes are `#bytes[#from … #end)`; after `#end` there may be room to append. */
+  #bytes: Buffer = EMPTY;
+  #from = 0;
+  #end = 0;
+  #isOwnBuffer = false;
+  /**
+   * Number of bytes after `#from` that contain no line end, so that they are searched only once.
+   */
+  #searchedBytes = 0;
+  #args: Buffer[] = [];
+  /** Number of arguments that the command still lacks; 0 between two commands. */
+  #argumentsLeft = 0;
+  /** Length of the argument whose body comes next; -1 if its length line comes first. */
+  #bulkLength = -1;
+  #commandBytes = 0;
+  /** The error for the present command if it was refused; then its arguments are not stored. */
+  #refusalText: string | undefined;
+  #error: string | undefined;
+  #wantsMore = false;
+  /** Where the request that findPlain() found ends. */
+  #plainEnd = 0;
+  /** Its time to live in milliseconds; 0: none. */
+  #plainLifeMs = 0;
+  readonly #word = new ByteSpan();
+
+  /** While `isKnown` answers false, only commands are read that a login may need. */
+  constructor(limits: ParserLimits, names = new CommandNameCache(), isKnown = () => true) {
+    this.#limits = limits;
+    this.#names = names;
+    this.#isKnown = isKnown;
+  }
+
+  /** The error reply after a protocol error, with its first word. */
+  get error(): string | undefined {
+    return this.#error;
+  }
+
+  /** Whether a command has arrived only in part. */
+  get hasPartialCommand(): boolean {
+    return this.#wantsMore && (this.#argumentsLeft > 0 || this.#from < this.#end);
+  }
+
+  /** Whether bytes have arrived after the last command. */
+  get hasMore(): boolean {
+    return this.#from < this.#end;
+  }
+
+  /** Memory of the unfinished command. */
+  get memoryBytes(): number {
+    if (!this.hasPartialCommand) return 0;
+    const unparsed = this.#isOwnBuffer ? this.#bytes.length : this.#end - this.#from;
+    const parsed = this.#commandBytes - Math.max(0, this.#bulkLength);
+    return parsed + ARGUMENT_BYTES * this.#args.length + unparsed;
+  }
+
+  /** Memory of the command that next() returned last. */
+  bytesOf(args: readonly Buffer[]): number {
+    return this.#commandBytes + ARGUMENT_BYTES * args.length;
+  }
+
+  /** Refuses the unfinished command with the error `text`; the rest of it is not stored. */
+  refuse(text: string): void {
+    this.#refusalText ??= text;
+    this.#args = [];
+  }
+
+  /** The error for a command that next() returned without arguments. */
+  takeRefusal(): string {
+    const refusal = this.#refusalText ?? '';
+    this.#refusalText = undefined;
+    return refusal;
+  }
+
+  /**
+   * Adds received bytes. They must not change as long as arguments of their commands are in use.
+   */
+  push(chunk: Buffer): void {
+    if (this.#error !== undefined) return;
+    this.#wantsMore = false;
+    if (this.#from === this.#end) {
+      this.#bytes = chunk;
+      this.#from = 0;
+      this.#end = chunk.length;
+      this.#isOwnBuffer = false;
+    } else {
+      this.#append(chunk);
+    }
+  }
+
+  /**
+   * Looks for a plain request that comes next, and points `key` and `value` at its arguments. It is
+   * not consumed, so next() returns it unless skipPlain() is called. `bytesMax` is the most that
+   * either of them may have.
+   */
+  findPlain(key: ByteSpan, value: ByteSpan, bytesMax: number): FoundPlain {
+    if (this.#argumentsLeft > 0 || this.#refusalText !== undefined) return 'other';
+    const at = this.#from;
+    if (at === this.#end) return this.#incomplete();
+    // If these bytes have not arrived, nothing is compared in which the names differ.
+    const words = this.#bytes[at + WORDS_AT];
+    const hasLife = words === SET_WITH_LIFE.head[WORDS_AT];
+    const isSetex = words === SETEX.head[WORDS_AT];
+    const isWrite = hasLife || isSetex || words === SET.head[WORDS_AT];
+    const isLong = this.#bytes[at + LETTERS_AT] === KV_GET.head[LETTERS_AT];
+    const put = isLong ? KV_PUT : isSetex ? SETEX : SET;
+    const plain = isWrite ? put : this.#commandWithoutValue(isLong);
+    const head = hasLife ? (isLong ? KV_PUT_WITH_LIFE : SET_WITH_LIFE).head : plain.head;
+    if (!this.#startsWith(head)) return 'other';
+    let end = at + head.length;
+    end = end < this.#end ? this.#findBulk(end, key, bytesMax) : INCOMPLETE;
+    this.#plainLifeMs = 0;
+    if (isSetex && end >= 0) end = this.#findAmount(end, LIFE_UNITS.EX as number);
+    if (isWrite && end >= 0) end = this.#findBulk(end, value, bytesMax);
+    if (hasLife && end >= 0) end = this.#findLife(end, isLong);
+    if (end === INVALID) return 'other';
+    if (end === INCOMPLETE) return this.#incomplete();
+    this.#plainEnd = end;
+    return plain.name;
+  }
+
+  /** The only fast-path command of two words that the unparsed bytes can begin with. */
+  #commandWithoutValue(isLong: boolean) {
+    const deletion = isLong ? UNLINK : DEL;
+    const letter = (this.#bytes[this.#from + NAME_AT] ?? 0) | CAPITAL_BIT;
+    if (letter === deletion.head[NAME_AT]) return deletion;
+    return isLong ? KV_GET : GET;
+  }
+
+  #incomplete(): 'incomplete' {
+    this.#commandBytes = 0;
+    this.#needMore();
+    return 'incomplete';
+  }
+
+  /** The time to live of the value that findPlain() has just found, in ms; 0: without an end. */
+  get plainLifeMs(): number {
+    return this.#plainLifeMs;
+  }
+
+  /** Consumes the request that findPlain() has just found. */
+  skipPlain(): void {
+    this.#consume(this.#plainEnd - this.#from);
+  }
+
+  /** Reads `EX seconds` or `PX ms`, or `TTL ms` of KV.PUT. Returns what #findBulk returns. */
+  #findLife(at: number, isOfKv: boolean): number {
+    const word = this.#word;
+    const unitEnd = this.#findBulk(at, word, MAX_SAFE_DIGITS);
+    if (unitEnd < 0) return unitEnd;
+    const unit = word.view().toString('latin1').toUpperCase();
+    const msPerUnit = (isOfKv ? KV_LIFE_UNITS : LIFE_UNITS)[unit];
+    return msPerUnit === undefined ? INVALID : this.#findAmount(unitEnd, msPerUnit);
+  }
+
+  #findAmount(at: number, msPerUnit: number): number {
+    const end = this.#findBulk(at, this.#word, MAX_SAFE_DIGITS);
+    if (end < 0) return end;
+    const { bytes, from, length } = this.#word;
+    let amount = 0;
+    for (let i = from; i < from + length; i++) {
+      const digit = (bytes[i] as number) - ZERO;
+      if (digit < 0 || digit > 9 || (i === from && digit === 0)) return INVALID;
+      amount = amount * 10 + digit;
+    }
+    this.#plainLifeMs = amount * msPerUnit;
+    return amount > 0 && this.#plainLifeMs <= LIFE_MS_MAX ? end : INVALID;
+  }
+
+  /** Whether the unparsed bytes begin with `head`, as far as they have arrived. */
+  #startsWith(head: Buffer): boolean {
+    const bytes = this.#bytes;
+    const from = this.#from;
+    const count = Math.min(head.length, this.#end - from);
+    for (let i = 0; i < count; i++) {
+      const wanted = head[i] as number;
+      const difference = (bytes[from + i] as number) ^ wanted;
+      if (difference === 0) continue;
+      if (difference !== CAPITAL_BIT || wanted < LETTER_A) return false;
+    }
+    return true;
+  }
+
+  /**
+   * Points `span` at the bulk string at `at`, and returns the position after it. INVALID: it is
+   * longer than `bytesMax`, or not written in the usual way, and next() knows what to do.
+   */
+  #findBulk(at: number, span: ByteSpan, bytesMax: number): number {
+    const bytes = this.#bytes;
+    const end = this.#end;
+    if (at >= end) return INCOMPLETE;
+    if (bytes[at] !== DOLLAR) return INVALID;
+    const first = at + 1;
+    let next = first;
+    let length = 0;
+    for (; next < end; next++) {
+      const digit = (bytes[next] as number) - ZERO;
+      if (digit < 0 || digit > 9) break;
+      length = length * 10 + digit;
+      if (length > bytesMax || (next > first && bytes[first] === ZERO)) return INVALID;
+    }
+    if (next + 1 >= end) return INCOMPLETE;
+    if (next === first || bytes[next] !== CR || bytes[next + 1] !== LF) return INVALID;
+    const start = next + 2;
+    const stop = start + length;
+    if (stop + 2 > end) return INCOMPLETE;
+    if (bytes[stop] !== CR || bytes[stop + 1] !== LF) return INVALID;
+    span.pointAt(bytes, start, length);
+    return stop + 2;
+  }
+
+  /**
+   * The next complete command. Without arguments it was refused: see takeRefusal(). Undefined if
+   * more bytes are needed or there was an error.
+   */
+  next(): Buffer[] | undefined {
+    while (this.#argumentsLeft === 0) {
+      if (this.#from === this.#end || this.#error !== undefined) return this.#needMore();
+      if (this.#bytes[this.#from] !== ASTERISK) {
+        if (this.#skipBlankLine()) continue;
+        const args = this.#readInline();
+        if (args === undefined || args.length > 0) return args;
+      } else if (!this.#readCount()) {
+        return this.#needMore();
+      }
+    }
+    while (this.#argumentsLeft > 0) {
+      if (this.#bulkLength < 0 && !this.#readBulkLength()) return this.#needMore();
+      const isRead = this.#refusalText === undefined ? this.#readBody() : this.#skipBody();
+      if (!isRead) return this.#needMore();
+    }
+    if (this.#refusalText !== undefined) return REFUSED;
+    const args = this.#args;
+    this.#args = [];
+    return args;
+  }
+
+  #needMore(): undefined {
+    this.#wantsMore = true;
+    // An idle connection does not keep the memory of its last command.
+    if (this.#from === this.#end) {
+      this.#bytes = EMPTY;
+      this.#from = this.#end = 0;
+      this.#isOwnBuffer = false;
+    }
+    return undefined;
+  }
+
+  #fail(why: string): false {
+    this.#error = `ERR Protocol error: ${why}`;
+    this.#bytes = EMPTY;
+    this.#args = [];
+    this.#from = this.#end = this.#argumentsLeft = 0;
+    return false;
+  }
+
+  #readCount(): boolean {
+    const count = this.#readLength('too big mbulk count string');
+    if (count === INCOMPLETE) return false;
+    if (count === INVALID) return this.#fail('invalid multibulk length');
+    if (count === HUGE) return this.#fail('invalid multibulk length');
+    if (count > LOGIN_ARGUMENTS_MAX && !this.#isKnown()) {
+      return this.#fail('unauthenticated multibulk length');
+    }
+    this.#argumentsLeft = Math.max(0, count);
+    this.#commandBytes = 0;
+    const max = this.#limits.argumentsMax;
+    if (count > max) {
+      this.refuse(tooLarge(`the command has ${count} words, and ${max} are the most`, IN_PARTS));
+    }
+    return true;
+  }
+
+  #readBulkLength(): boolean {
+    if (this.#from === this.#end) return false;
+    const first = this.#bytes[this.#from] as number;
+    const length = this.#readLength('too big bulk count string');
+    if (length === INCOMPLETE) return false;
+    if (first !== DOLLAR) return this.#fail(`expected '$', got '${printable(first)}'`);
+    if (length < 0 || length > SKIPPED_BYTES_MAX) return this.#fail('invalid bulk length');
+    if (length > LOGIN_BYTES_MAX && !this.#isKnown()) {
+      return this.#fail('unauthenticated bulk length');
+    }
+    this.#bulkLength = length;
+    if (this.#refusalText !== undefined) return true;
+    const { bulkBytesMax, commandBytesMax } = this.#limits;
+    this.#commandBytes += length;
+    if (length > bulkBytesMax) {
+      const hint = `it has ${length}; compress it, or split it over several keys`;
+      this.refuse(`ERR value is larger than ${bulkBytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`);
+    } else if (this.#commandBytes > commandBytesMax) {
+      const what = `the command has more than ${commandBytesMax} bytes in all its words`;
+      this.refuse(tooLarge(what, IN_PARTS));
+    }
+    return true;
+  }
+
+  #readBody(): boolean {
+    const start = this.#from;
+    const stop = start + this.#bulkLength;
+    if (stop + 2 > this.#end) return false;
+    if (this.#bytes[stop] !== CR || this.#bytes[stop + 1] !== LF) {
+      return this.#fail('invalid bulk length');
+    }
+    const args = this.#args;
+    if (args.length === 0) args.push(this.#names.name(this.#bytes, start, stop));
+    else args.push(this.#bytes.subarray(start, stop));
+    this.#from = stop + 2;
+    this.#bulkLength = -1;
+    this.#argumentsLeft--;
+    return true;
+  }
+
+  /** Like readBody(), but the bytes are skipped as they arrive. */
+  #skipBody(): boolean {
+    const there = Math.min(this.#bulkLength, this.#end - this.#from);
+    this.#from += there;
+    this.#bulkLength -= there;
+    if (this.#bulkLength > 0 || this.#from + 2 > this.#end) return false;
+    if (this.#bytes[this.#from] !== CR || this.#bytes[this.#from + 1] !== LF) {
+      return this.#fail('invalid bulk length');
+    }
+    this.#from += 2;
+    this.#bulkLength = -1;
+    this.#argumentsLeft--;
+    return true;
+  }
+
+  /** The number in the line at `#from`, after its first byte; INCOMPLETE also after an error. */
+  #readLength(tooBig: string): number {
+    const bytes = this.#bytes;
+    const first = this.#from + 1;
+    let at = first;
+    let value = 0;
+    for (; at < this.#end && value < HUGE / 16; at++) {
+      const digit = (bytes[at] as number) - ZERO;
+      if (digit < 0 || digit > 9) break;
+      value = value * 10 + digit;
+    }
+    const isPlain = at > first && (bytes[first] !== ZERO || at === first + 1);
+    if (isPlain && at + 1 < this.#end && bytes[at] === CR && bytes[at + 1] === LF) {
+      this.#consume(at + 2 - this.#from);
+      return value;
+    }
+    return this.#readOddLength(tooBig);
+  }
+
+  #readOddLength(tooBig: string): number {
+    const length = this.#lineLength(CR, tooBig);
+    if (length < 0) return INCOMPLETE;
+    const start = this.#from;
+    if (start + length + 1 === this.#end) return INCOMPLETE;
+    const digits = this.#bytes.toString('latin1', start + 1, start + length);
+    const isLine = this.#bytes[start + length + 1] === LF;
+    this.#consume(length + 2);
+    if (!isLine || !/^(0|-?[1-9][0-9]*)$/.test(digits)) return INVALID;
+    return digits.startsWith('-') ? NEGATIVE : Math.min(HUGE, Number(digits));
+  }
+
+  /** Skips a short line of blanks without allocating: one chunk may have 65,536 of them. */
+  #skipBlankLine(): boolean {
+    const lengthMax = Math.min(BLANK_LINE_BYTES_MAX, this.#limits.inlineBytesMax);
+    const end = Math.min(this.#end, this.#from + lengthMax);
+    for (let at = this.#from; at < end && isBlank(this.#bytes[at]); at++) {
+      if (this.#bytes[at] !== LF) continue;
+      this.#consume(at + 1 - this.#from);
+      this.#commandBytes = 0;
+      return true;
+    }
+    return false;
+  }
+
+  /** Arguments of an inline command, possibly none; undefined if it is incomplete or wrong. */
+  #readInline(): Buffer[] | undefined {
+    const length = this.#lineLength(LF, 'too big inline request');
+    if (length < 0) return this.#needMore();
+    const start = this.#from;
+    const hasReturn = length > 0 && this.#bytes[start + length - 1] === CR;
+    const args = splitInlineWords(
+      this.#bytes.subarray(start, start + length - (hasReturn ? 1 : 0)),
+    );
+    this.#consume(length + 1);
+    const max = this.#limits.argumentsMax;
+    if (args === undefined) this.#fail('unbalanced quotes in request');
+    else if (args.length > max) this.#fail(`too big inline request (at most ${max} words)`);
+    else if (isHttp(args)) this.#fail('this is HTTP, and this port speaks the Redis protocol');
+    else return this.#withKnownName(args);
+    return undefined;
+  }
+
+  #withKnownName(args: Buffer[]): Buffer[] {
+    this.#commandBytes = 0;
+    const [name] = args;
+    if (name !== undefined) args[0] = this.#names.name(name, 0, name.length);
+    return args;
+  }
+
+  /**
+   * Number of bytes before the next `end`; -1 if there is none yet or the line is too long (an
+   * error).
+   */
+  #lineLength(end: number, tooBig: string): number {
+    const start = this.#from;
+    const found = this.#bytes.subarray(start + this.#searchedBytes, this.#end).indexOf(end);
+    const length = found < 0 ? -1 : found + this.#searchedBytes;
+    const seen = length < 0 ? this.#end - start : length;
+    if (seen > this.#limits.inlineBytesMax) {
+      this.#fail(tooBig);
+      return -1;
+    }
+    this.#searchedBytes = length < 0 ? seen : 0;
+    return length;
+  }
+
+  #consume(count: number): void {
+    this.#from += count;
+    this.#searchedBytes = 0;
+  }
+
+  /**
+   * Appends `chunk` to the unparsed bytes. On average a byte is copied a constant number of times.
+   */
+  #append(chunk: Buffer): void {
+    const left = this.#end - this.#from;
+    const needed = left + chunk.length;
+    if (!this.#isOwnBuffer || this.#end + chunk.length > this.#bytes.length) {
+      const wanted = this.#bulkLength < 0 ? 2 * needed : Math.min(2 * needed, this.#bulkLength + 2);
+      const larger = Buffer.allocUnsafe(Math.max(needed, wanted));
+      this.#bytes.copy(larger, 0, this.#from, this.#end);
+      this.#bytes = larger;
+      this.#from = 0;
+      this.#end = left;
+      this.#isOwnBuffer = true;
+    }
+    chunk.copy(this.#bytes, this.#end);
+    this.#end += chunk.length;
+  }
+}
+
+const IN_PARTS = 'send it in parts';
+
+function tooLarge(what: string, advice: string): string {
+  return `ERR ${what}; ${advice} [VALUE_TOO_LARGE]`;
+}
+
+/**
+ * A web page can make the browser of a visitor send commands to a port of the visitor's machine, as
+ * the body of a POST. Like Redis, we read nothing after the first line that only HTTP has.
+ */
+function isHttp(args: readonly Buffer[]): boolean {
+  const name = args[0]?.toString('latin1', 0, 'host:'.length + 1).toLowerCase();
+  return name === 'post' || name === 'host:';
+}
+
+function printable(byte: number): string {
+  if (byte >= 0x20 && byte < 0x7f) return String.fromCharCode(byte);
+  return `\\x${byte.toString(16).padStart(2, '0')}`;
+}
+
+const TAB = 0x09;
+const SPACE = 0x20;
+const DOUBLE_QUOTE = 0x22;
+const SINGLE_QUOTE = 0x27;
+const BACKSLASH = 0x5c;
+const LETTER_X = 0x78;
+
+/** The bytes that letters after a backslash represent in double quotes. */
+const ESCAPES = new Map([
+  [0x6e, LF],
+  [0x72, CR],
+  [0x74, TAB],
+  [0x62, 0x08],
+  [0x61, 0x07],
+]);
+
+/**
+ * Splits an inline command, such as `SET greeting "hello world"` from telnet, by the rules of
+ * Redis' sdssplitargs; undefined if its quotes are not balanced. `line` does not include the line
+ * end.
+ *
+ * Words are separated by blanks. Double quotes support \xHH \n \r \t \b \a and take any other
+ * escaped byte literally; single quotes support only \'. A closing quote must end its word.
+ *
+ * People and health checks use this form, so the code is written for clarity, not for speed.
+ */
+export function splitInlineWords(line: Buffer): Buffer[] | undefined {
+  const args: Buffer[] = [];
+  const word = Buffer.allocUnsafe(line.length);
+  let at = 0;
+  while (true) {
+    while (isBlank(line[at])) at++;
+    if (at >= line.length) return args;
+    const end = readWord(line, at, word);
+    if (end === undefined) return undefined;
+    args.push(Buffer.from(word.subarray(0, end.length)));
+    at = end.at;
+  }
+}
+
+/** A position in the line, and the length of the word that is being filled. */
+interface Position {
+  readonly at: number;
+  readonly length: number;
+}
+
+/** Reads a word from `from` on. A quote in the middle begins a quoted part that ends the word. */
+function readWord(line: Buffer, from: number, word: Buffer): Position | undefined {
+  let at = from;
+  let length = 0;
+  for (; at < line.length && !endsWord(line[at] as number); at++) {
+    const byte = line[at] as number;
+    if (byte === DOUBLE_QUOTE || byte === SINGLE_QUOTE) return readQuoted(line, at, word, length);
+    word[length++] = byte;
+  }
+  return { at, length };
+}
+
+/** Appends the quoted text at `from` to `word`; undefined if its end is wrong. */
+function readQuoted(
+  line: Buffer,
+  from: number,
+  word: Buffer,
+  wordLength: number,
+): Position | undefined {
+  const quote = line[from] as number;
+  let length = wordLength;
+  let at = from + 1;
+  while (at < line.length && line[at] !== quote) {
+    let byte = line[at] as number;
+    let width = 1;
+    const next = line[at + 1];
+    if (byte === BACKSLASH && next !== undefined) {
+      if (quote === DOUBLE_QUOTE) {
+        const hex = next === LETTER_X ? hexByte(line, at + 2) : undefined;
+        width = hex === undefined ? 2 : 4;
+        byte = hex ?? ESCAPES.get(next) ?? next;
+      } else if (next === SINGLE_QUOTE) {
+        width = 2;
+        byte = SINGLE_QUOTE;
+      }
+    }
+    word[length++] = byte;
+    at += width;
+  }
+  const isClosed = at < line.length;
+  const endsItsWord = at + 1 >= line.length || isBlank(line[at + 1]);
+  return isClosed && endsItsWord ? { at: at + 1, length } : undefined;
+}
+
+function hexByte(line: Buffer, at: number): number | undefined {
+  const text = line.toString('latin1', at, at + 2);
+  return /^[0-9a-fA-F]{2}$/.test(text) ? Number.parseInt(text, 16) : undefined;
+}
+
+/** The isspace of C, which Redis applies between words. */
+function isBlank(byte: number | undefined): boolean {
+  return byte !== undefined && (byte === SPACE || (byte >= TAB && byte <= CR));
+}
+
+/** Fewer bytes end an unquoted word: a vertical tab or a form feed is part of it. */
+function endsWord(byte: number): boolean {
+  return byte === SPACE || byte === TAB || byte === LF || byte === CR;
+}
+
+const SLOTS = 128;
+const NAME_BYTES_MAX = 16;
+
+/**
+ * One shared Buffer for each spelling of a command name. A client that sends GET a million times
+ * then causes neither a million views of "GET" nor a million look-ups, because the command that was
+ * found is remembered by the identity of the Buffer.
+ *
+ * The cache is a small hash table in which a new name replaces an old one with the same hash, so it
+ * never holds more than SLOTS names, whatever clients send. Each server has one.
+ */
+export class CommandNameCache {
+  readonly #names: (Buffer | undefined)[] = new Array<Buffer | undefined>(SLOTS).fill(undefined);
+
+  /** `bytes[start … stop)` as a Buffer: the same one as last time if it is still in the cache. */
+  name(bytes: Buffer, start: number, stop: number): Buffer {
+    const length = stop - start;
+    if (length === 0 || length > NAME_BYTES_MAX) return bytes.subarray(start, stop);
+    let slot = length;
+    for (let i = start; i < stop; i++) slot = slot * 31 + (bytes[i] as number);
+    slot %= SLOTS;
+    const known = this.#names[slot];
+    if (known !== undefined && isAt(known, bytes, start, length)) return known;
+    const name = Buffer.from(bytes.subarray(start, stop));
+    this.#names[slot] = name;
+    return name;
+  }
+}
+
+function isAt(name: Buffer, bytes: Buffer, start: number, length: number): boolean {
+  if (name.length !== length) return false;
+  for (let i = 0; i < length; i++) if (name[i] !== bytes[start + i]) return false;
+  return true;
+}

@@ -1,0 +1,72 @@
+// Describes a connection in one line, for CLIENT LIST and the ACL log.
+
+import { DEFAULT_USER } from '../../../access/user.ts';
+import { printable } from '../../../base/byte-text.ts';
+import { isListening } from '../notify/channels.ts';
+import type { Session } from './session.ts';
+
+/**
+ * One line of CLIENT LIST, with the fields of Redis in the same order, because tools split it at
+ * blanks and `=`. Fields without a meaning here (transactions, subscriptions) have the value of an
+ * idle Redis connection. lib-name and lib-ver come from Redis 7.2, the fields tot-… from Redis 8.
+ */
+export function clientLine(session: Session, nowMs: number): string {
+  const fields: readonly (readonly [name: string, value: string | number])[] = [
+    ['id', session.id],
+    ['addr', session.remoteAddress],
+    ['laddr', session.localAddress],
+    ['fd', -1],
+    ['name', session.name],
+    ['age', seconds(nowMs - session.connectedAtMs)],
+    ['idle', seconds(nowMs - session.lastActiveMs)],
+    ['flags', flagsOf(session)],
+    ['db', session.keyspace],
+    ['sub', session.listening?.channels.size ?? 0],
+    ['psub', session.listening?.patterns.size ?? 0],
+    ['ssub', session.listening?.shardChannels.size ?? 0],
+    ['multi', -1],
+    ['qbuf', 0],
+    ['qbuf-free', 0],
+    ['argv-mem', 0],
+    ['multi-mem', 0],
+    ['rbs', 0],
+    ['rbp', 0],
+    ['obl', 0],
+    ['oll', 0],
+    ['omem', 0],
+    ['tot-mem', 0],
+    ['events', 'r'],
+    ['cmd', session.lastCommand === '' ? 'NULL' : session.lastCommand],
+    ['user', printable(session.account.name) || DEFAULT_USER],
+    ['redir', session.tracking?.redirect ?? -1],
+    ['resp', session.protocol],
+    ['lib-name', session.libraryName],
+    ['lib-ver', session.libraryVersion],
+    ['tot-net-in', session.bytesIn],
+    ['tot-net-out', session.bytesOut],
+    ['tot-cmds', session.commandCount],
+  ];
+  return `${fields.map(([name, value]) => `${name}=${value}`).join(' ')}\n`;
+}
+
+/**
+ * The letters of Redis: P for who listens to channels, t for tracking (R: to a connection that is
+ * gone, B: BCAST), e for no-evict, T for no-touch, N for none.
+ */
+function flagsOf(session: Session): string {
+  const { isNoEvict, isNoTouch, tracking } = session;
+  const listens = typeOf(session) === 'pubsub' ? 'P' : '';
+  const tracks = tracking === undefined ? '' : 't';
+  const isBroken = tracking?.isBroken ? 'R' : '';
+  const isBroadcast = tracking?.prefixes === undefined ? '' : 'B';
+  const others = `${isNoEvict ? 'e' : ''}${isNoTouch ? 'T' : ''}`;
+  return `${listens}${tracks}${isBroken}${isBroadcast}${others}` || 'N';
+}
+
+function seconds(ms: number): number {
+  return Math.max(0, Math.floor(ms / 1000));
+}
+
+export function typeOf(session: Session): 'normal' | 'pubsub' {
+  return isListening(session) ? 'pubsub' : 'normal';
+}

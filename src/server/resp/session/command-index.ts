@@ -1,0 +1,79 @@
+// Finds a command by its name.
+
+import type { CommandEntry } from './command.ts';
+
+export type FoundCommand =
+  | { readonly kind: 'command'; readonly command: CommandEntry }
+  | { readonly kind: 'unknown-command' }
+  /** `parent` is a command such as CLIENT that has no subcommand of this name. */
+  | { readonly kind: 'unknown-subcommand'; readonly parent: CommandEntry };
+
+interface Known {
+  readonly command: FoundCommand;
+  readonly noSubcommand: FoundCommand;
+  /** Undefined if the command has no subcommands. */
+  readonly subcommands: ReadonlyMap<string, FoundCommand> | undefined;
+}
+
+/** No command has a longer name, so longer ones are not even converted to a string. */
+const NAME_BYTES_MAX = 32;
+const UNKNOWN: FoundCommand = { kind: 'unknown-command' };
+
+/**
+ * Finds commands by the names that clients send, in any case. A failed search tells whether the
+ * command or the subcommand is unknown, because clients match the two error texts. Every command
+ * passes through here, so the results are created once, and a search in the usual spelling
+ * allocates only one short string.
+ */
+export class CommandIndex {
+  readonly #known = new Map<string, Known>();
+  readonly #commands: CommandEntry[] = [];
+
+  constructor(commands: readonly CommandEntry[]) {
+    this.add(commands);
+  }
+
+  get commands(): readonly CommandEntry[] {
+    return this.#commands;
+  }
+
+  add(commands: readonly CommandEntry[]): void {
+    for (const command of commands) {
+      const subcommands = command.subcommands?.map((sub): [string, FoundCommand] => [
+        sub.name.slice(command.name.length + 1),
+        { kind: 'command', command: sub },
+      ]);
+      const known: Known = {
+        command: { kind: 'command', command },
+        noSubcommand: { kind: 'unknown-subcommand', parent: command },
+        subcommands: subcommands && new Map(subcommands),
+      };
+      this.#commands.push(command);
+      this.#known.set(command.name, known);
+      this.#known.set(command.name.toUpperCase(), known);
+    }
+  }
+
+  /**
+   * Finds the command that the first one or two arguments name. `args` is not empty. Without a
+   * second argument a command such as CLIENT is found itself.
+   */
+  find(args: readonly Buffer[]): FoundCommand {
+    const name = args[0] as Buffer;
+    if (name.length > NAME_BYTES_MAX) return UNKNOWN;
+    const typed = name.toString('latin1');
+    const known = this.#known.get(typed) ?? this.#known.get(typed.toLowerCase());
+    if (known === undefined) return UNKNOWN;
+    const sub = args[1];
+    if (known.subcommands === undefined || sub === undefined) return known.command;
+    if (sub.length > NAME_BYTES_MAX) return known.noSubcommand;
+    return known.subcommands.get(sub.toString('latin1').toLowerCase()) ?? known.noSubcommand;
+  }
+
+  /** Finds a command by its full name, `client|id` for a subcommand. */
+  named(name: string): CommandEntry | undefined {
+    const found = this.find(name.split('|', 2).map((word) => Buffer.from(word)));
+    if (found.kind !== 'command' || found.command.name !== name.toLowerCase()) return undefined;
+    return found.command;
+  }
+}

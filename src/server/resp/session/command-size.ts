@@ -1,0 +1,56 @@
+// The maximum size of each command. The parser accepts a million words and 64 MiB (limits.ts), but
+// only the commands that process their keys in time slices can be that large. All others do their
+// work in one piece, so they are refused beyond a size that takes about a tenth of a second.
+//
+// A new command has the default size unless it is listed here. docs/limits.md has the same table.
+
+import { replyOf } from '../protocol/error-replies.ts';
+import type { Reply } from '../protocol/reply.ts';
+import type { Command } from './command.ts';
+
+const SLICED = ['mget', 'mset', 'del', 'unlink', 'exists', 'touch'];
+const SCRIPTS = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'];
+/** After a reconnect, client libraries renew all their subscriptions in one command. */
+const SUBSCRIPTIONS = ['', 'p', 's'].flatMap((kind) => [`${kind}subscribe`, `${kind}unsubscribe`]);
+const COUNTS = ['pubsub|numsub', 'pubsub|shardnumsub', 'command|getkeys'];
+
+/** Arguments are the words after the name of the command. */
+const DEFAULT_ARGUMENTS_MAX = 10_000;
+/** No command has a lower maximum. */
+const LOWEST_ARGUMENTS_MAX = 1_000;
+const ARGUMENTS_MAX = new Map([
+  ...each(SLICED, Number.POSITIVE_INFINITY),
+  ...each([...SCRIPTS, ...SUBSCRIPTIONS, ...COUNTS, 'watch', 'bitop'], 100_000),
+  ...each(['bitfield', 'bitfield_ro'], 30_000),
+  // Each argument adds kilobytes to the reply, or a pass over a table.
+  ...each(['command|info', 'command|docs', 'config|get', 'info'], LOWEST_ARGUMENTS_MAX),
+]);
+
+/** For commands without keys, whose arguments are names, options and rules. */
+const KEYLESS_BYTES_MAX = 1024 * 1024;
+/** These commands have no keys, but their arguments are the data of the client. */
+const CARRY_DATA = new Set([...SUBSCRIPTIONS, ...COUNTS, 'echo', 'ping', 'publish', 'script|load']);
+
+function each(names: readonly string[], maximum: number): (readonly [string, number])[] {
+  return names.map((name) => [name, maximum]);
+}
+
+/** Returns the error for a command that is too large, and undefined for any other. */
+export function checkCommandSize(command: Command, args: readonly Buffer[]): Reply | undefined {
+  const { name, keys } = command;
+  const count = args.length - 1;
+  if (count > LOWEST_ARGUMENTS_MAX) {
+    const maximum = ARGUMENTS_MAX.get(name) ?? DEFAULT_ARGUMENTS_MAX;
+    if (count > maximum) return tooLarge(name, `${count} arguments; the maximum is ${maximum}`);
+  }
+  if (keys.first !== 0 || CARRY_DATA.has(name)) return undefined;
+  let bytes = 0;
+  for (const word of args) bytes += word.length;
+  if (bytes <= KEYLESS_BYTES_MAX) return undefined;
+  return tooLarge(name, `${bytes} bytes; the maximum is ${KEYLESS_BYTES_MAX}`);
+}
+
+function tooLarge(name: string, size: string): Reply {
+  const what = `this ${name.replace('|', ' ').toUpperCase()} has ${size}`;
+  return replyOf('VALUE_TOO_LARGE', `${what} (Nothing was done. Send smaller commands.)`);
+}

@@ -1,0 +1,144 @@
+// The description of a Redis command: what COMMAND prints about it, and the function that executes
+// it. The commands are in commands/, one table for each group; command-table.ts combines the
+// tables.
+
+import type { Store } from '../../../node/store.ts';
+import type { EventSink } from '../notify/keyspace-events.ts';
+import { type Reply, simple } from '../protocol/reply.ts';
+import type { CommandDocs, CommandSpec, KeyPositions } from './command-spec.ts';
+import type { RespServerInfo } from './server-state.ts';
+import type { Session } from './session.ts';
+
+export interface Command extends CommandSpec {
+  readonly subcommands?: readonly Command[];
+  /** Absent if only the subcommands can be called. */
+  readonly run?: Handler;
+}
+
+/**
+ * The number of arguments was checked. `args[0]` is the name as the client typed it; for a
+ * subcommand `args[1]` is its name.
+ */
+export type Handler = (call: Call) => Reply | Promise<Reply>;
+
+export interface Call {
+  /** Views of the received bytes, valid until the reply is written. */
+  readonly args: readonly Buffer[];
+  readonly session: Session;
+  readonly store: Store;
+  readonly server: RespServerInfo;
+  /** Where it tells of changes to keys, if not at once. */
+  readonly events?: EventSink;
+  /** The client keeps what it reads, and is told when that changes. */
+  readonly isTracked?: boolean;
+  /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
+  readonly usage?: { valueBytes: number };
+}
+
+export interface CommandEntry extends Command {
+  readonly keys: KeySpec;
+  /** The arguments as documentation shows them: `key [EX seconds]`. */
+  readonly syntax: string;
+  readonly subcommands?: readonly CommandEntry[];
+}
+
+export interface KeySpec extends KeyPositions {
+  readonly access: readonly string[];
+  readonly notes?: string;
+  readonly parts?: readonly KeySpec[];
+}
+
+/**
+ * A command as the tables in commands/ write it: flags, categories and tips are words in one
+ * string. The facts are those of redis-server 7.0.15, and a test compares them with a running one;
+ * the summaries are ours.
+ */
+export interface Row {
+  readonly name: string;
+  readonly arity: number;
+  readonly flags: string;
+  readonly keys?: KeySpec;
+  readonly categories: string;
+  readonly tips?: string;
+  readonly syntax?: string;
+  readonly summary: string;
+  readonly since: string;
+  readonly complexity?: string;
+  readonly run?: Handler;
+  readonly subcommands?: readonly Row[];
+}
+
+const NO_KEYS: KeySpec = { first: 0, last: 0, step: 0, access: [] };
+
+/** The first argument is the only key. */
+export function oneKey(access: string, notes?: string): KeySpec {
+  return { first: 1, last: 1, step: 1, access: words(access), notes };
+}
+
+/** The first argument is one key, and the second another, which is accessed differently. */
+export function twoKeys(first: string, second: string): KeySpec {
+  const parts = [oneKey(first), { ...oneKey(second), first: 2, last: 2 }];
+  return { first: 1, last: 2, step: 1, access: [], parts };
+}
+
+/** All arguments are keys, or with `step` 2 every other one. */
+export function allKeys(access: string, step: 1 | 2 = 1): KeySpec {
+  return { first: 1, last: -1, step, access: words(access) };
+}
+
+/** Converts the rows of a command group. A command with subcommands also gets HELP. */
+export function commandGroup(group: string, rows: readonly Row[]): CommandEntry[] {
+  return rows.map((row) => entryOf(row, group, row.name));
+}
+
+function entryOf(row: Row, group: string, name: string): CommandEntry {
+  const rows = row.subcommands && [...row.subcommands, helpRow(row.name, row.subcommands)];
+  const docs: CommandDocs = {
+    summary: row.summary,
+    since: row.since,
+    group,
+    complexity: row.complexity ?? 'O(1)',
+  };
+  return {
+    name,
+    arity: row.arity,
+    flags: words(row.flags),
+    keys: row.keys ?? NO_KEYS,
+    categories: words(row.categories),
+    tips: words(row.tips ?? ''),
+    syntax: row.syntax ?? '',
+    docs,
+    subcommands: rows?.map((sub) => entryOf(sub, group, `${name}|${sub.name}`)),
+    run: row.run,
+  };
+}
+
+function helpRow(container: string, rows: readonly Row[]): Row {
+  const lines = [`${container.toUpperCase()} <subcommand> [<arg> ...]. Subcommands are:`];
+  for (const row of rows) {
+    lines.push(`${row.name.toUpperCase()} ${row.syntax ?? ''}`.trimEnd(), `    ${row.summary}`);
+  }
+  lines.push('HELP', '    Prints this help.');
+  const help: Reply = lines.map(simple);
+  const groups = {
+    client: '@connection',
+    command: '@connection',
+    function: '@scripting',
+    object: '@keyspace',
+    script: '@scripting',
+  };
+  const group = groups[container as keyof typeof groups];
+  return {
+    name: 'help',
+    arity: 2,
+    flags: 'loading stale',
+    categories: group === undefined ? '@slow' : `@slow ${group}`,
+    summary: 'Lists the subcommands.',
+    since: '5.0.0',
+    run: () => help,
+  };
+}
+
+function words(text: string): readonly string[] {
+  return text === '' ? [] : text.split(' ');
+}

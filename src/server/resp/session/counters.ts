@@ -1,0 +1,72 @@
+// The counters of the Redis server, for INFO and the metrics.
+
+/** The calls of one command, by result. */
+export interface CallCounts {
+  calls: number;
+  /** Calls that were refused before they began. */
+  rejected: number;
+  failed: number;
+  /** Number of timed calls (every sixteenth), and their total time in milliseconds. */
+  timed: number;
+  timedMs: number;
+  /** Number of timed calls that took up to 2^i microseconds, but more than the entry before. */
+  readonly histogram: number[];
+}
+
+export interface RespCounters {
+  /** By the name of the command. */
+  readonly byCommand: Map<string, CallCounts>;
+  /** By the first word of the error. */
+  readonly errors: Map<string, number>;
+  connectionsAccepted: number;
+  connectionsRefused: number;
+  commands: number;
+  errorReplies: number;
+  keyspaceHits: number;
+  keyspaceMisses: number;
+  evictedKeys: number;
+  bytesIn: number;
+  bytesOut: number;
+  moved: number;
+}
+
+export function callsOf({ byCommand }: RespCounters, { name }: { name: string }): CallCounts {
+  let counts = byCommand.get(name);
+  if (counts === undefined) {
+    counts = { calls: 0, rejected: 0, failed: 0, timed: 0, timedMs: 0, histogram: [] };
+    byCommand.set(name, counts);
+  }
+  return counts;
+}
+
+/** One of so many calls is timed, because reading the clock twice costs a tenth of a GET. */
+export const CALLS_PER_TIMED = 16;
+
+/** Whether the next call of this command is timed. */
+export function isNextTimed({ calls }: CallCounts): boolean {
+  return calls % CALLS_PER_TIMED === 0;
+}
+
+export function countTime(counts: CallCounts, tookMs: number): void {
+  counts.timed += 1;
+  counts.timedMs += tookMs;
+  const power = Math.max(0, Math.ceil(Math.log2(tookMs * 1_000)));
+  counts.histogram[power] = (counts.histogram[power] ?? 0) + 1;
+}
+
+export function freshCounters(): RespCounters {
+  return {
+    byCommand: new Map(),
+    errors: new Map(),
+    connectionsAccepted: 0,
+    connectionsRefused: 0,
+    commands: 0,
+    errorReplies: 0,
+    keyspaceHits: 0,
+    keyspaceMisses: 0,
+    evictedKeys: 0,
+    bytesIn: 0,
+    bytesOut: 0,
+    moved: 0,
+  };
+}

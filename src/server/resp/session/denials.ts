@@ -1,0 +1,172 @@
+// Refuses commands that a user may not run, with the errors of Redis. Users who may do everything
+// never come here.
+
+import type { ChannelUse, CommandUse, Denial, KeyUse, Rights } from '../../../access/rights.ts';
+import type { ByteSpan } from '../../../base/bytes.ts';
+import type { DeniedIn } from '../../access/access-log.ts';
+import type { Scope } from '../notify/channels.ts';
+import { error, type Reply } from '../protocol/reply.ts';
+import type { PlainName } from '../protocol/resp-parser.ts';
+import { clientLine } from './client-line.ts';
+import type { Call, Command } from './command.ts';
+import { keysOf } from './command-keys.ts';
+import type { KeyPositions } from './command-spec.ts';
+import type { Session } from './session.ts';
+
+const NO_LOGIN = error('NOAUTH Authentication required.');
+const NO_PLACE = {
+  database: error('NOPERM No permissions to access database'),
+  key: error('NOPERM this user has no permissions to access one of the keys used as arguments'),
+  channel: error(
+    'NOPERM this user has no permissions to access one of the channels used as arguments',
+  ),
+};
+const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
+  channels: 'subscribe',
+  patterns: 'psubscribe',
+  shardChannels: 'ssubscribe',
+};
+/** Those that name channels; the others end what one of these began. */
+const CHANNEL_COMMANDS = ['publish', 'spublish', ...Object.values(LISTENING_COMMANDS)];
+
+/** Commands that use the selected keyspace although they name no key, or may name none. */
+const KEYSPACE_COMMANDS = new Set([
+  ...['scan', 'keys', 'randomkey', 'dbsize', 'flushdb', 'kv.scan'],
+  ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'],
+  ...['cluster|countkeysinslot', 'cluster|getkeysinslot'],
+]);
+
+/** The error for a command that the user of the connection may not run; undefined if they may. */
+export function deniedTo(command: Command, call: Call, context?: DeniedIn): Reply | undefined {
+  if (command.flags.includes('no_auth')) return undefined;
+  if (call.session.account.user === undefined) return NO_LOGIN;
+  const denial = loggedDenial(command, call, context);
+  if (denial === undefined) return undefined;
+  if (denial.kind !== 'command') return NO_PLACE[denial.kind];
+  return error(`NOPERM this user has no permissions to run the '${command.name}' command`);
+}
+
+/** What the user of the connection lacks for this command, which ACL LOG then shows. */
+export function loggedDenial(command: Command, call: Call, context?: DeniedIn): Denial | undefined {
+  const { server, session } = call;
+  const { name, rights } = session.account;
+  const denial = denialOf(rights, command, call);
+  if (denial === undefined) return undefined;
+  server.access.denials.add({
+    reason: denial.kind,
+    context: context ?? (session.transaction === undefined ? 'toplevel' : 'multi'),
+    object: denial.kind === 'command' ? command.name : denial.name.toString('latin1'),
+    name,
+    client: clientLine(session, server.clock.monotonicMs()).trimEnd(),
+  });
+  return denial;
+}
+
+/** What a user lacks for this command; undefined if that is nothing. */
+export function denialOf(
+  rights: Rights,
+  command: Command,
+  call: Pick<Call, 'args' | 'session' | 'store'>,
+): Denial | undefined {
+  const { args } = call;
+  const keys = keyUses(command, args);
+  return rights.denial({
+    command: command.name,
+    firstArgument: args[1],
+    keys,
+    channels: channelUses(command.name, args),
+    keyspaces: keyspaceUses(command.name, keys.length > 0, call),
+  });
+}
+
+function keyspaceUses(
+  name: string,
+  hasKeys: boolean,
+  { args, session, store }: Pick<Call, 'args' | 'session' | 'store'>,
+): CommandUse['keyspaces'] {
+  // An argument that names no keyspace is left to the command, which refuses it.
+  const named = (words: readonly Buffer[]) => {
+    return words.flatMap((word) => {
+      const text = word.toString();
+      const found = store.keyspaces.find((each) => {
+        return /^[-+]?\d+$/.test(text) ? each.number === Number(text) : each.name === text;
+      });
+      return found?.number ?? [];
+    });
+  };
+  switch (name) {
+    case 'flushall':
+      return 'all';
+    case 'select':
+    case 'swapdb':
+      return named(args.slice(1));
+    case 'move':
+      return [session.keyspace, ...named(args.slice(2))];
+    case 'copy':
+      return [session.keyspace, ...named(args.slice(3).filter((_, at) => isDb(args[at + 2])))];
+    default:
+      return hasKeys || KEYSPACE_COMMANDS.has(name) ? [session.keyspace] : [];
+  }
+}
+
+function isDb(word: Buffer | undefined): boolean {
+  return word?.length === 2 && /^db$/i.test(word.toString('latin1'));
+}
+
+function channelUses(name: string, args: readonly Buffer[]): ChannelUse[] {
+  if (!CHANNEL_COMMANDS.includes(name)) return [];
+  const channels = name.endsWith('publish') ? args.slice(1, 2) : args.slice(1);
+  return channels.map((channel) => ({ channel, isPattern: name === 'psubscribe' }));
+}
+
+/** The keys of a command, and how it uses each. The number of arguments was checked. */
+function keyUses(command: Command, args: readonly Buffer[]): KeyUse[] {
+  const { parts = [command.keys] } = command.keys;
+  return parts.flatMap((keys) => {
+    // The channels of a shard are in the slots of keys, and are none.
+    if (keys.access?.includes('not_key')) return [];
+    const use = useOf(command.name, keys, args);
+    return keysOf({ ...command, keys }, args).map((key) => ({ key, ...use }));
+  });
+}
+
+/** Two commands tell only by their options whether they read, or write. */
+function useOf(name: string, { access = [] }: KeyPositions, args: readonly Buffer[]) {
+  const reads = access.includes('access');
+  const writes = ['update', 'insert', 'delete'].some((use) => access.includes(use));
+  const says = (option: RegExp, from: number) => {
+    return args.slice(from).some((word) => option.test(word.toString('latin1')));
+  };
+  if (name === 'bitfield') return { reads, writes: says(/^(set|incrby)$/i, 2) };
+  return { reads: name === 'set' ? says(/^get$/i, 3) : reads, writes };
+}
+
+/**
+ * Whether the user of a connection has lost the right to what it goes on hearing: the messages of
+ * its channels, which keys change, or with `isWatching` all commands.
+ */
+export function hearsTooMuch(session: Session, isWatching: boolean): boolean {
+  const { account, listening, tracking } = session;
+  if (account.mayAll) return false;
+  const commands = [
+    ...Object.entries(listening ?? {}).flatMap(([scope, names]) => {
+      return names.size === 0 ? [] : [[LISTENING_COMMANDS[scope as Scope], [...names]] as const];
+    }),
+    ...(tracking === undefined ? [] : [['client|tracking', []] as const]),
+    ...(isWatching ? [['monitor', []] as const] : []),
+  ];
+  return commands.some(([name, names]) => {
+    const args = [name, ...names].map((word) => Buffer.from(word, 'latin1'));
+    return (
+      account.rights.denial({ command: name, channels: channelUses(name, args) }) !== undefined
+    );
+  });
+}
+
+/** The same for a plain read or write. */
+export function mayRunPlain(session: Session, command: PlainName, span: ByteSpan): boolean {
+  const writes = command !== 'get' && command !== 'kv.get';
+  const keys = [{ key: span.view(), reads: !writes, writes }];
+  const use = { command, keys, keyspaces: [session.keyspace] };
+  return session.account.rights.denial(use) === undefined;
+}

@@ -1,0 +1,252 @@
+// What operators use to look into a running server, the same for all of its connections: the log of
+// slow commands (SLOWLOG), the keys that are asked for most, who watches all commands (MONITOR),
+// and a pause for clients (CLIENT PAUSE).
+
+import type { Clock } from '../../../host/host.ts';
+import type { CommandSpec } from './command-spec.ts';
+import { HotKeys } from './hot-keys.ts';
+import { RateMeter } from './rate-meter.ts';
+import type { Session } from './session.ts';
+
+export interface SlowCommand {
+  readonly id: number;
+  /** Unix time in seconds. */
+  readonly atSeconds: number;
+  readonly tookUs: number;
+  readonly words: readonly Buffer[];
+  readonly client: string;
+  readonly clientName: string;
+}
+
+/** Redis keeps as much of a slow command. */
+const WORDS_MAX = 32;
+const WORD_BYTES_MAX = 128;
+/** The log keeps no more entries, whatever slowlog-max-len says: each takes up to 10 KB. */
+const ENTRIES_MAX = 10_000;
+/** With a lower threshold most commands are slow, so that a sample of them would mislead. */
+const SAMPLED_US_MIN = 1_000;
+/** MONITOR shows so much of a command: quoting more would hold up other clients. */
+const MONITORED_BYTES_MAX = 256 * 1024;
+const REDACTED = Buffer.from('(redacted)');
+const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
+/** They may write, although they do not have the flag. */
+const SCRIPTS = ['eval', 'evalsha', 'fcall'];
+
+export class SlowLog {
+  /** Microseconds; a negative number turns the log off. */
+  slowerThanUs = 10_000;
+  lengthMax = 128;
+  /** The latest ones last. */
+  #commands: SlowCommand[] = [];
+  #nextId = 0;
+  readonly #clock: Pick<Clock, 'wallMs'>;
+
+  constructor(clock: Pick<Clock, 'wallMs'>) {
+    this.#clock = clock;
+  }
+
+  get length(): number {
+    return this.#commands.length;
+  }
+
+  /** The latest ones first. */
+  latest(count: number): readonly SlowCommand[] {
+    return this.#commands.toReversed().slice(0, count);
+  }
+
+  clear(): void {
+    this.#commands = [];
+  }
+
+  /** Whether every command must be timed, those of the fast path too. */
+  get isExhaustive(): boolean {
+    return this.slowerThanUs >= 0 && this.slowerThanUs < SAMPLED_US_MIN;
+  }
+
+  isSlow(tookMs: number): boolean {
+    return this.slowerThanUs >= 0 && Math.round(tookMs * 1_000) >= this.slowerThanUs;
+  }
+
+  /** Keeps a command that took long. Its arguments may change afterwards. */
+  offer(args: readonly Buffer[], tookMs: number, session: Session): void {
+    if (!this.isSlow(tookMs)) return;
+    const name = wordAt(args, 0);
+    // WAIT takes as long as it is told. Redis logs the commands of a transaction instead of EXEC;
+    // here the commit is part of none of them, so EXEC is logged too if it is really slow.
+    if (name === 'wait' || (name === 'exec' && this.slowerThanUs === 0)) return;
+    this.#commands.push({
+      id: this.#nextId++,
+      atSeconds: Math.floor(this.#clock.wallMs() / 1_000),
+      tookUs: Math.round(tookMs * 1_000),
+      words: shortened(redacted(args)),
+      client: session.remoteAddress,
+      clientName: session.name,
+    });
+    const lengthMax = Math.min(this.lengthMax, ENTRIES_MAX);
+    this.#commands.splice(0, this.#commands.length - lengthMax);
+  }
+}
+
+interface Pause {
+  readonly isForWrites: boolean;
+  readonly untilMs: number;
+  readonly over: Promise<void>;
+  readonly end: () => void;
+}
+
+export class Diagnostics {
+  readonly slowLog: SlowLog;
+  readonly hotKeys = new HotKeys();
+  readonly rates = new RateMeter();
+  /** Connections that MONITOR watches with, and how each is told. */
+  readonly #watchers = new Map<Session, (line: string) => void>();
+  #pause: Pause | undefined;
+
+  constructor(clock: Pick<Clock, 'wallMs'>) {
+    this.slowLog = new SlowLog(clock);
+  }
+
+  /** Whether plain reads and writes must take the path of all other commands. */
+  get isAttentive(): boolean {
+    return this.#watchers.size > 0 || this.#pause !== undefined || this.slowLog.isExhaustive;
+  }
+
+  get hasMonitors(): boolean {
+    return this.#watchers.size > 0;
+  }
+
+  /** A promise if the command must wait for the end of a pause. */
+  pauseOf(command: CommandSpec, session: Session): Promise<void> | undefined {
+    const pause = this.#pause;
+    return pause !== undefined && mustWait(command, session, pause) ? pause.over : undefined;
+  }
+
+  /** Sends a line to the connections that run MONITOR. */
+  show(line: string): void {
+    for (const [watcher, tell] of this.#watchers) {
+      if (watcher.isOver) this.#watchers.delete(watcher);
+      else tell(line);
+    }
+  }
+
+  stopWatching(session: Session): void {
+    this.#watchers.delete(session);
+  }
+
+  isWatching(session: Session): boolean {
+    return this.#watchers.has(session);
+  }
+
+  watch(session: Session, tell: (line: string) => void): void {
+    this.#watchers.set(session, tell);
+  }
+
+  /** A second pause makes the first one longer, or stricter, but never shorter. */
+  pause(clock: Clock, ms: number, isForWrites: boolean): void {
+    const before = this.#pause;
+    const nowMs = clock.monotonicMs();
+    const untilMs = Math.max(nowMs + ms, before?.untilMs ?? 0);
+    const { promise: over, resolve } = Promise.withResolvers<void>();
+    const timer = clock.after(untilMs - nowMs, () => this.resume());
+    const end = () => {
+      timer.cancel();
+      resolve();
+    };
+    this.#pause = { isForWrites: isForWrites && before?.isForWrites !== false, untilMs, over, end };
+    // What waits for the first one is asked again.
+    before?.end();
+  }
+
+  resume(): void {
+    const pause = this.#pause;
+    this.#pause = undefined;
+    pause?.end();
+  }
+}
+
+function mustWait(command: CommandSpec, { transaction }: Session, { isForWrites }: Pause): boolean {
+  // CLIENT UNPAUSE must get through.
+  if (command.name.startsWith('client')) return false;
+  if (transaction === undefined) return !isForWrites || mayWrite(command);
+  // Between MULTI and EXEC nothing is carried out, and the order must stay.
+  if (command.name !== 'exec') return false;
+  return !isForWrites || transaction.commands.some((queued) => mayWrite(queued.command));
+}
+
+function mayWrite({ flags, name }: CommandSpec): boolean {
+  return flags.includes('write') || SCRIPTS.includes(name);
+}
+
+/** `1700000000.123000 [0 127.0.0.1:50001] "set" "a" "1"`; `from` is the text in brackets. */
+export function monitorLine(args: readonly Buffer[], from: string, nowMs: number): string {
+  const words: string[] = [];
+  let leftBytes = MONITORED_BYTES_MAX;
+  for (const word of redacted(args)) {
+    if (leftBytes <= 0) break;
+    words.push(quoted(word.length > leftBytes ? cut(word, leftBytes) : word));
+    leftBytes -= word.length + '"" '.length;
+  }
+  if (words.length < args.length) words.push(quoted(moreArguments(args.length - words.length)));
+  return `${(nowMs / 1_000).toFixed(6)} [${from}] ${words.join(' ')}`;
+}
+
+/** The arguments without user names and passwords, which Redis hides in the same places. */
+function redacted(args: readonly Buffer[]): readonly Buffer[] {
+  const hide = (isSecret: (at: number) => boolean) => {
+    return args.map((word, at) => (isSecret(at) ? REDACTED : word));
+  };
+  switch (wordAt(args, 0)) {
+    case 'auth':
+      return hide((at) => at > 0);
+    case 'hello':
+      return hide((at) => wordAt(args, at - 1) === 'auth' || wordAt(args, at - 2) === 'auth');
+    case 'acl':
+      return /^(set|get|del)user$/.test(wordAt(args, 1)) ? hide((at) => at > 1) : args;
+    case 'config':
+      return hide((at) => at > 2 && at % 2 === 1 && SECRET_PARAMETERS.test(wordAt(args, at - 1)));
+    default:
+      return args;
+  }
+}
+
+/** The beginning of an argument in lower case, to compare it with a name. */
+function wordAt(args: readonly Buffer[], at: number): string {
+  return args[at]?.toString('latin1', 0, WORD_BYTES_MAX).toLowerCase() ?? '';
+}
+
+const ESCAPES: Readonly<Record<string, string>> = {
+  '\\': '\\\\',
+  '"': '\\"',
+  '\n': '\\n',
+  '\r': '\\r',
+  '\t': '\\t',
+  '\x07': '\\a',
+  '\b': '\\b',
+};
+
+/** In the notation of redis-cli: other bytes than printable ASCII as \x00. */
+function quoted(word: Buffer): string {
+  const text = word.toString('latin1').replace(/[^ !#-[\]-~]/g, (letter) => {
+    return ESCAPES[letter] ?? `\\x${letter.charCodeAt(0).toString(16).padStart(2, '0')}`;
+  });
+  return `"${text}"`;
+}
+
+/** Copies of the arguments, as many and as long as Redis keeps them. */
+function shortened(args: readonly Buffer[]): Buffer[] {
+  const isLong = args.length > WORDS_MAX;
+  const kept = isLong ? args.slice(0, WORDS_MAX - 1) : args;
+  const words = kept.map((word) => {
+    return word.length > WORD_BYTES_MAX ? cut(word, WORD_BYTES_MAX) : Buffer.from(word);
+  });
+  return isLong ? [...words, moreArguments(args.length - kept.length)] : words;
+}
+
+function cut(word: Buffer, bytes: number): Buffer {
+  const rest = Buffer.from(`... (${word.length - bytes} more bytes)`);
+  return Buffer.concat([word.subarray(0, bytes), rest]);
+}
+
+function moreArguments(count: number): Buffer {
+  return Buffer.from(`... (${count} more arguments)`);
+}

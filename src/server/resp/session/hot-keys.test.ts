@@ -1,0 +1,19 @@
+import { deepEqual, equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { HotKeys } from './hot-keys.ts';
+
+const FIRST = 0 as KeyspaceNumber;
+
+test('the keys with most calls are found among many others', () => {
+  const hot = new HotKeys();
+  for (let round = 0; round < 20_000; round++) {
+    hot.note(FIRST, Buffer.from(`key ${round}`));
+    if (round % 10 === 0) hot.note(FIRST, Buffer.from('\xff:hot', 'latin1'));
+    if (round % 20 === 0) hot.note(1 as KeyspaceNumber, Buffer.from('warm'));
+  }
+  const [first, second] = hot.take(2);
+  deepEqual([first?.keyspace, first?.key.toString('latin1')], [0, '\xff:hot']);
+  deepEqual([second?.keyspace, String(second?.key)], [1, 'warm']);
+  equal(hot.take(2).length, 0);
+});

@@ -1,0 +1,119 @@
+// Runs the handler of a command and records the call for INFO commandstats, LATENCY HISTOGRAM,
+// SLOWLOG and MONITOR. Commands of clients, of transactions and of scripts all pass through here;
+// commands that are refused or only queued do not.
+
+import { isError, type Reply } from '../protocol/reply.ts';
+import { StagedStore } from '../transactions/staged-store.ts';
+import type { Call, Command } from './command.ts';
+import { keysOf } from './command-keys.ts';
+import { callsOf, countTime, isNextTimed, type RespCounters } from './counters.ts';
+import { monitorLine } from './diagnostics.ts';
+
+export type Caller = 'client' | 'transaction' | 'script';
+
+/** Redis shows these after they have run: SELECT in its new database, EXEC behind its commands. */
+const SHOWN_AFTERWARDS = new Set(['select', 'exec', 'reset']);
+/**
+ * As in Redis, looking at a key is no use of it. A new value has its own time, and the commands of
+ * a script touch their own keys.
+ */
+const NOT_TOUCHING = new Set([
+  ...['set', 'setex', 'psetex', 'mset', 'kv.put'],
+  ...['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'watch', 'del', 'unlink'],
+  ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
+  ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
+]);
+/** The most that one transaction or script keeps for MONITOR until it commits. */
+const HELD_BYTES_MAX = 16 * 1024 * 1024;
+/** Statistics look at no more than so many keys of one command. */
+const SAMPLED_KEYS_MAX = 1_024;
+/** Scripts can invent the first word of an error, so only the first words are counted apart. */
+const ERROR_WORDS_MAX = 128;
+const ERROR_WORD_BYTES_MAX = 64;
+const heldBytes = new WeakMap<StagedStore, number>();
+
+/** Throws and rejects as the handler does. */
+export function runRecorded(command: Command, call: Call, caller: Caller): Reply | Promise<Reply> {
+  const { args, server, session } = call;
+  const { clock, counters, diagnostics } = server;
+  const isShownFirst = !diagnostics.hasMonitors || !SHOWN_AFTERWARDS.has(command.name);
+  if (isShownFirst) showToMonitors(command, call, caller);
+  if (command.keys.first !== 0 && isNextTimed(callsOf(counters, command))) {
+    for (const key of sampleKeys(command, call)) diagnostics.hotKeys.note(session.keyspace, key);
+  }
+  if (call.store.limits.isOn) touchKeys(command, call);
+  const fromMs = clock.monotonicMs();
+  /** Without a reply the handler has thrown. */
+  const finish = (reply?: Reply) => {
+    const tookMs = clock.monotonicMs() - fromMs;
+    const counts = callsOf(counters, command);
+    countTime(counts, tookMs);
+    if (reply === undefined || isError(reply)) counts.failed += 1;
+    // The pipeline counts the errors that it sends.
+    if (caller !== 'client' && reply !== undefined && isError(reply)) {
+      countError(counters, reply.text, 1);
+    }
+    diagnostics.slowLog.offer(args, tookMs, session);
+    if (!isShownFirst) showToMonitors(command, call, caller);
+  };
+  let reply: Reply | Promise<Reply> | undefined;
+  try {
+    reply = command.run?.(call) ?? null;
+    return reply;
+  } finally {
+    // As in Redis, INFO does not include itself, and CONFIG RESETSTAT is the first call.
+    callsOf(counters, command).calls += 1;
+    if (reply instanceof Promise) reply.then(finish, () => finish());
+    else finish(reply);
+  }
+}
+
+/**
+ * A transaction or a script runs again if another writer came first. Its commands are shown once,
+ * when it has committed.
+ */
+function showToMonitors(command: Command, call: Call, caller: Caller): void {
+  const { args, server, session, store } = call;
+  const { diagnostics, clock } = server;
+  if (!diagnostics.hasMonitors || command.flags.includes('admin')) return;
+  const from = `${session.keyspace} ${caller === 'script' ? 'lua' : session.remoteAddress}`;
+  if (!(store instanceof StagedStore)) {
+    diagnostics.show(monitorLine(args, from, clock.wallMs()));
+    return;
+  }
+  const before = heldBytes.get(store) ?? 0;
+  if (before > HELD_BYTES_MAX) return;
+  const line = monitorLine(args, from, clock.wallMs());
+  heldBytes.set(store, before + line.length);
+  const rest = before + line.length > HELD_BYTES_MAX ? ' "... (more commands)"' : '';
+  store.later.push(() => diagnostics.show(line + rest));
+}
+
+/** Records the use of the keys of a command, for eviction. */
+function touchKeys(command: Command, { args, session, store }: Call): void {
+  if (NOT_TOUCHING.has(command.name) || (session.isNoTouch && command.name !== 'touch')) return;
+  for (const key of keysOf(command, args)) {
+    store.limits.touch(session.keyspace, { bytes: key, from: 0, length: key.length });
+  }
+}
+
+export function sampleKeys(command: Command, { args }: Call): readonly Buffer[] {
+  const keys = keysOf(command, args);
+  return keys.length > SAMPLED_KEYS_MAX ? keys.slice(0, SAMPLED_KEYS_MAX) : keys;
+}
+
+/** Counts `count` error replies with this text for INFO errorstats. */
+export function countError(counters: RespCounters, text: string, count: number): void {
+  // A line end or a colon in the word would add a field to INFO.
+  const [word = ''] = text
+    .slice(0, ERROR_WORD_BYTES_MAX)
+    .replace(/[#:\r\n]/g, '_')
+    .split(' ', 1);
+  const before = counters.errors.get(word);
+  counters.errorReplies += count;
+  if (before !== undefined) counters.errors.set(word, before + count);
+  else if (counters.errors.size < ERROR_WORDS_MAX) {
+    // A copy, because a part of a string keeps the whole string in memory.
+    counters.errors.set(Buffer.from(word).toString(), count);
+  }
+}

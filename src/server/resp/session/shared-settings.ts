@@ -1,0 +1,161 @@
+// The parameters that CONFIG SET has changed, replicated to the servers of all nodes. A client
+// speaks to one node and means the cluster, so a node that restarts, joins or was cut off must
+// learn them too. As in Redis they are not stored: they last while at least one node is running.
+//
+// Each parameter is a last-writer-wins register. A node exchanges all registers with each other
+// member once, and again after any of its registers has changed; it repeats an exchange until the
+// member answers. So CONFIG SET needs no quorum, and an idle cluster sends nothing.
+//
+//   7 settings  (bytes name │ bytes value │ varint time)*   → the same, after the merge
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import type { Clock, Timer } from '../../../host/host.ts';
+import type { Store } from '../../../node/store.ts';
+import { eventClassesIn } from '../notify/event-classes.ts';
+import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
+import { encodeQuestion } from '../notify/server-questions.ts';
+import type { Tracking } from '../notify/tracking.ts';
+import type { Diagnostics } from './diagnostics.ts';
+
+interface Server {
+  readonly events: KeyspaceEvents;
+  readonly diagnostics: Diagnostics;
+  readonly tracking: Tracking;
+}
+
+export const NOTIFY = 'notify-keyspace-events';
+
+/** Puts a valid value into effect. */
+const SETTERS: Readonly<Record<string, (server: Server, value: string) => void>> = {
+  [NOTIFY]: ({ events }, value) => {
+    events.classes = eventClassesIn(value) ?? events.classes;
+  },
+  'slowlog-log-slower-than': ({ diagnostics }, value) => {
+    diagnostics.slowLog.slowerThanUs = Number(value);
+  },
+  'slowlog-max-len': ({ diagnostics }, value) => {
+    diagnostics.slowLog.lengthMax = Number(value);
+  },
+  'tracking-table-max-keys': ({ tracking }, value) => {
+    tracking.keysMax = Number(value);
+  },
+};
+
+interface Register {
+  readonly value: string;
+  /** Common time of the CONFIG SET in milliseconds; later than that of the value it replaced. */
+  readonly timeMs: number;
+}
+
+const SETTINGS = 7;
+/** Interval between attempts to reach the members that are not in sync. */
+const RETRY_MS = 1_000;
+/** The same until the first member has answered, because the node is about to serve. */
+const FIRST_RETRY_MS = 50;
+const FIRST_RETRIES = 200;
+
+export class SharedSettings {
+  readonly #server: Server;
+  readonly #store: Pick<Store, 'servers' | 'wallMs'>;
+  readonly #clock: Clock;
+  readonly #registers = new Map<string, Register>();
+  /** The numbers of the members that have all registers. Replaced when a register changes. */
+  #inSync = new Set<number>();
+  #firstRetriesLeft = FIRST_RETRIES;
+  #timer: Timer | undefined;
+
+  constructor(server: Server, store: Pick<Store, 'servers' | 'wallMs'>, clock: Clock) {
+    this.#server = server;
+    this.#store = store;
+    this.#clock = clock;
+  }
+
+  start(): void {
+    const retry = () => {
+      this.sync();
+      this.start();
+    };
+    const { number, others } = this.#store.servers;
+    const isOpen = number !== 0;
+    if (isOpen) this.#firstRetriesLeft -= 1;
+    const isUrgent = this.#firstRetriesLeft > 0 && (!isOpen || others.length > 0);
+    this.#timer = isUrgent
+      ? this.#clock.after(FIRST_RETRY_MS, retry)
+      : this.#clock.about(RETRY_MS, retry);
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Changes a parameter on this node. sync() or the next retry brings it to the other nodes. */
+  set(name: string, value: string): void {
+    const timeMs = Math.max(this.#store.wallMs(), (this.#registers.get(name)?.timeMs ?? 0) + 1);
+    this.#merge(name, { value, timeMs });
+  }
+
+  /** Exchanges the registers with the live members; resolves when they answer or time out. */
+  async sync(): Promise<void> {
+    const behind = this.#store.servers.reachable.filter((number) => !this.#inSync.has(number));
+    await Promise.all(behind.map((number) => this.#exchangeWith(number)));
+  }
+
+  /** Answers another server; undefined if it asks about something else. Throws BAD_BYTES. */
+  answer(question: Buffer): Buffer | undefined {
+    if (question[0] !== SETTINGS) return undefined;
+    this.#mergeAll(question.subarray(1));
+    return this.#encode(new ByteWriter());
+  }
+
+  #exchangeWith(number: number): Promise<void> {
+    const { servers } = this.#store;
+    const inSync = this.#inSync;
+    const classes = this.#registers.get(NOTIFY)?.value;
+    let question: Buffer;
+    if (servers.supports(number, 'shared-server-state')) {
+      const w = new ByteWriter();
+      w.u8(SETTINGS);
+      question = this.#encode(w);
+    } else if (classes !== undefined) question = encodeQuestion({ kind: 'notify', classes });
+    else return Promise.resolve();
+    return new Promise((resolve) => {
+      servers.askNode(number, question, (answer) => {
+        if (answer !== undefined) {
+          inSync.add(number);
+          this.#firstRetriesLeft = 0;
+          this.#mergeAll(answer);
+        }
+        resolve();
+      });
+    });
+  }
+
+  #encode(w: ByteWriter): Buffer {
+    for (const [name, { value, timeMs }] of this.#registers) {
+      w.bytes(Buffer.from(name, 'latin1'));
+      w.bytes(Buffer.from(value, 'latin1'));
+      w.varint(timeMs);
+    }
+    return w.view();
+  }
+
+  #mergeAll(bytes: Buffer): void {
+    for (const r = new ByteReader(bytes); r.left > 0; ) {
+      const name = r.bytes().toString('latin1');
+      this.#merge(name, { value: r.bytes().toString('latin1'), timeMs: r.varint() });
+    }
+  }
+
+  /** Ignores parameters that only a later release knows. */
+  #merge(name: string, register: Register): void {
+    if (!Object.hasOwn(SETTERS, name) || !isLater(register, this.#registers.get(name))) return;
+    this.#registers.set(name, register);
+    this.#inSync = new Set();
+    SETTERS[name]?.(this.#server, register.value);
+  }
+}
+
+function isLater(one: Register, other: Register | undefined): boolean {
+  if (other === undefined) return true;
+  return one.timeMs === other.timeMs ? one.value > other.value : one.timeMs > other.timeMs;
+}

@@ -1,0 +1,73 @@
+// The keys, changes and stored values that the engine and its parts exchange.
+
+import { ByteSpan } from '../base/bytes.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+
+export interface EngineKey {
+  readonly keyspace: KeyspaceNumber;
+  readonly slot: Slot;
+  readonly key: Buffer;
+}
+
+/** The engine copies key and value before write() returns. */
+export type Change = Put | Removal;
+
+export interface Put extends EngineKey {
+  readonly kind: 'put';
+  readonly value: Buffer;
+  readonly growth: Growth;
+  readonly digest?: Digest;
+}
+
+/**
+ * Removes the key from this node as if it had never existed; compaction frees its bytes later. A
+ * delete that other replicas must learn of is a tombstone, which the engine stores as a value.
+ */
+export interface Removal extends EngineKey {
+  readonly kind: 'removal';
+  readonly growth: Growth;
+  readonly digest?: Digest;
+}
+
+/**
+ * Change of the number of live keys in the slot. The writer supplies it, because it has just read
+ * the key: the engine would have to read the disk to find out.
+ */
+export type Growth = -1 | 0 | 1;
+
+/**
+ * 64 bits as two 32-bit words. The digest of a change is XORed into the digest of its slot; a
+ * change without one leaves the slot's digest as it is. The writer defines what a digest covers.
+ */
+export interface Digest {
+  readonly high: number;
+  readonly low: number;
+}
+
+export interface Stored {
+  /** Owned by the engine: never change it. */
+  readonly value: Buffer;
+  /** Sequence of the write that stored the value. */
+  readonly sequence: number;
+}
+
+/**
+ * Purpose of a write, which decides how much free space it needs. `data` needs more than the
+ * reserve. `upkeep` (deletes, and the writes that they cause) lets space be freed later, so half of
+ * the reserve is enough. `drop` erases something for good, or accompanies that, and is accepted
+ * down to the last byte.
+ */
+export type SpaceUse = 'data' | 'upkeep' | 'drop';
+
+export class KeySpan extends ByteSpan {
+  keyspace = 0 as KeyspaceNumber;
+  slot = 0 as Slot;
+
+  /** Points this span at `key` and returns it. */
+  of({ keyspace, slot, key }: EngineKey): this {
+    this.keyspace = keyspace;
+    this.slot = slot;
+    this.pointAt(key);
+    return this;
+  }
+}

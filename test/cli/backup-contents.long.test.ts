@@ -1,0 +1,160 @@
+// What a backup holds besides keys, what a restore says about all that it cannot bring back, and
+// which backups `--keep` removes. Two real clusters of one node each.
+
+import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
+import { chmod, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { PATIENT } from '../support/load.ts';
+
+const CARTS = '[[keyspaces]]\nnumber = 20\nname = "carts"\nn = 1\n';
+/** Not UTF-8, like the key pattern of the user. */
+const LIBRARY = Buffer.from(
+  '#!lua name=shop\nredis.register_function("price", function() return "\xe4" end)',
+  'latin1',
+);
+const PATTERN = Buffer.from('~cart:\xe4*', 'latin1');
+
+function run(node: RunningNode, ...args: string[]) {
+  return runKvorum([...args, '--url', node.httpUrl]);
+}
+
+async function succeed(node: RunningNode, ...args: string[]) {
+  const result = await run(node, ...args);
+  equal(result.code, 0, result.stderr);
+  return result;
+}
+
+async function editManifest(path: string, edit: (manifest: Record<string, unknown>) => object) {
+  await writeFile(path, JSON.stringify(edit(JSON.parse(await readFile(path, 'utf8')))));
+}
+
+async function putSiblings({ httpUrl }: RunningNode, values: readonly string[]): Promise<void> {
+  const url = `${httpUrl}/v1/keyspaces/carts/keys/ann`;
+  const headers = {
+    'x-kvorum-context': String((await fetch(url)).headers.get('x-kvorum-context')),
+  };
+  for (const body of values)
+    equal((await fetch(url, { method: 'PUT', body, headers })).status, 204);
+}
+
+test('a backup and its restore into another cluster', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const start = async (configuration: string) => {
+    const cluster = await startCluster({ nodes: 1, owner: t, configuration });
+    const redis = await cluster.connect(0, PATIENT);
+    t.after(() => redis.close());
+    return [cluster.nodes[0] as RunningNode, redis] as const;
+  };
+  const [[source, from], [target, to]] = await Promise.all([
+    start(`${CARTS}conflict-rule = "siblings"\n`),
+    start(CARTS),
+  ]);
+  equal(await from.send('SET', 'order', 'paid'), 'OK');
+  await putSiblings(source, ['milk', 'tea', 'salt']);
+  equal(
+    await from.send('ACL', 'SETUSER', 'shop', 'on', '>secret', PATTERN, '+get', '(~x +set)'),
+    'OK',
+  );
+  equal(String(await from.send('FUNCTION', 'LOAD', LIBRARY)), 'shop');
+  const manifest = (number: number) => join(directory, `backup-000${number}.json`);
+  const backups = async () => (await readdir(directory)).filter((name) => /^backup-/.test(name));
+
+  await t.test('it is private, and prints no password hash', async () => {
+    await chmod(directory, 0o755);
+    const { stdout } = await succeed(source, 'backup', directory, '--json');
+    deepEqual([JSON.parse(stdout).users, JSON.parse(stdout).libraries], [['shop'], ['shop']]);
+    doesNotMatch(stdout, /#/);
+    for (const name of ['.', ...(await readdir(directory))]) {
+      equal((await stat(join(directory, name))).mode & 0o077, 0, name);
+    }
+  });
+
+  await t.test('siblings are not dropped unasked', async () => {
+    const { code, stderr } = await run(target, 'restore', directory);
+    equal(code, 2);
+    match(stderr, /"carts" has the conflict rule latest.* 2 siblings of 1 keys \(ann\)/);
+    equal(await to.send('GET', 'order'), null);
+  });
+
+  await t.test('users and functions come back, and what does not is named', async () => {
+    equal(await to.send('ACL', 'SETUSER', 'shop', 'off'), 'OK');
+    const { code, stdout, stderr } = await run(target, 'restore', directory, '--drop-siblings');
+    equal(code, 6);
+    match(stdout, /carts: 1 keys written.* dropped 2 siblings/);
+    match(
+      stderr,
+      /2 definitions are left out:\n {2}user shop .*\n {2}keyspace carts \(conflict-rule/,
+    );
+    deepEqual(await to.send('FCALL', 'price', '0'), Buffer.of(0xe4));
+    const again = await run(target, 'restore', directory, '--drop-siblings', '--replace');
+    match(again.stdout, /users: 1 written \(shop\).*\nfunction libraries: 0 written, 1 identical/);
+    deepEqual(await to.send('ACL', 'LIST'), await from.send('ACL', 'LIST'));
+    const headers = { authorization: `Basic ${btoa('shop:secret')}` };
+    equal((await fetch(`${target.httpUrl}/v1/definitions`, { headers })).status, 403);
+  });
+
+  await t.test('changed definitions are damage', async () => {
+    const text = await readFile(manifest(1), 'utf8');
+    await writeFile(manifest(1), text.replace('+get', '+del'));
+    match((await run(target, 'restore', directory, '--check')).stderr, /CORRUPTION: backup-0001/);
+    await writeFile(manifest(1), text);
+  });
+
+  await t.test('a backup does not build on a damaged file', async () => {
+    await writeFile(join(directory, 'slots-000001.kvslots'), 'rotten');
+    match((await succeed(source, 'backup', directory, '--keep', '1')).stderr, /fetched again/);
+    deepEqual(await backups(), ['backup-0002.json']);
+  });
+
+  await t.test(
+    '--keep spares a backup of the previous release unless it is proven own',
+    async () => {
+      const { clusterId } = (await (await fetch(`${target.httpUrl}/v1/status`)).json()) as {
+        clusterId: string;
+      };
+      // The manifest of release 967a4e78, from a cluster with the same configuration as the target.
+      const asPrevious = (id: unknown) => (all: Record<string, unknown>) => {
+        const { format, number, release, begunAt, endedAt, keyspaces, files } = all;
+        return {
+          format,
+          number,
+          clusterId: id ?? all.clusterId,
+          release,
+          begunAt,
+          endedAt,
+          keyspaces,
+          files,
+        };
+      };
+      await editManifest(manifest(2), asPrevious(undefined));
+      await succeed(source, 'backup', directory, '--keep', '1');
+      deepEqual(await backups(), ['backup-0003.json']);
+
+      await editManifest(manifest(3), asPrevious(clusterId));
+      const { stderr } = await succeed(target, 'backup', directory, '--keep', '1');
+      match(stderr, /did not remove backup 3, which may be of another cluster/);
+      equal(await to.send('DEL', 'order'), 1);
+      const only = ['--backup', '3', '--keyspace', 'default', '--missing'];
+      match((await succeed(target, 'restore', directory, ...only)).stderr, /has keys only/);
+      equal(String(await to.send('GET', 'order')), 'paid');
+
+      await succeed(target, 'backup', directory, '--keep', '1', '--adopt');
+      deepEqual(await backups(), ['backup-0005.json']);
+    },
+  );
+
+  await t.test('a restore says that it has changed the password of default', async () => {
+    const other = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
+    t.after(() => rm(other, { recursive: true }));
+    equal(await from.send('ACL', 'SETUSER', 'default', '>former'), 'OK');
+    const url = source.httpUrl.replace('//', '//default:former@');
+    equal((await runKvorum(['backup', other, '--url', url])).code, 0);
+    const { stdout } = await run(target, 'restore', other, '--missing', '--drop-siblings');
+    match(stdout, /the user default has the passwords .* of the backup.*lock-out/);
+    equal((await fetch(`${target.httpUrl}/v1/definitions`)).status, 401);
+  });
+});

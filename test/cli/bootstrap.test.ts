@@ -1,0 +1,190 @@
+// The bootstrap scripts in bin/ and scripts/, run as processes: they pass on arguments, signals and
+// exit codes, two installations exclude each other, and a failed one is explained.
+
+import { deepEqual, equal, match } from 'node:assert/strict';
+import { spawn, spawnSync } from 'node:child_process';
+import { cp, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { requires } from '../support/tools.ts';
+
+const BIN = fileURLToPath(new URL('../../bin', import.meta.url));
+const SCRIPTS = join(BIN, '../scripts');
+
+interface Ended {
+  readonly code: number | null;
+  readonly signal: NodeJS.Signals | null;
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
+/**
+ * Runs Node.js with `args`. `onOutput` may act on the child as soon as it has written something.
+ */
+function node(
+  args: readonly string[],
+  onOutput?: (kill: (signal: NodeJS.Signals) => void) => void,
+) {
+  return new Promise<Ended>((resolve) => {
+    // Should a script install packages after all, it asks no registry.
+    const env = { ...process.env, npm_config_offline: 'true' };
+    const child = spawn(process.execPath, args, { env, stdio: ['ignore', 'pipe', 'pipe'] });
+    let stdout = '';
+    let stderr = '';
+    child.stdout.on('data', (chunk) => {
+      stdout += chunk;
+      onOutput?.((signal) => child.kill(signal));
+    });
+    child.stderr.on('data', (chunk) => {
+      stderr += chunk;
+    });
+    child.on('close', (code, signal) => resolve({ code, signal, stdout, stderr }));
+  });
+}
+
+function script(text: string): string[] {
+  return ['--input-type=module', '-e', text];
+}
+
+async function withDirectory(body: (directory: string) => Promise<void>): Promise<void> {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-bootstrap-'));
+  try {
+    await body(directory);
+  } finally {
+    await rm(directory, { recursive: true });
+  }
+}
+
+test('a program gets its arguments, and its exit code comes back', () =>
+  withDirectory(async (directory) => {
+    const file = join(directory, 'program.ts');
+    await writeFile(
+      file,
+      'const n: number = 3; console.log(process.argv.slice(2)); process.exit(n)',
+    );
+    const { code, stdout } = await node([join(BIN, 'run.js'), file, '--nodes', '5']);
+    equal(stdout, "[ '--nodes', '5' ]\n");
+    equal(code, 3);
+  }));
+
+test('a program that is not there is named', async () => {
+  const { code, stderr } = await node([join(BIN, 'run.js'), '/no/such.ts']);
+  equal(stderr, 'There is no /no/such.ts\n');
+  equal(code, 2);
+});
+
+test('a child gets the signals, and this process ends like the child', async () => {
+  const child = (program: string) =>
+    script(`import { endAs, runChild } from '${SCRIPTS}/child.js';
+      endAs(await runChild(process.execPath, ['-e', ${JSON.stringify(program)}]));`);
+  const forever = "setInterval(() => {}, 1000); console.log('up');";
+  const polite = `process.on('SIGTERM', () => process.exit(7)); ${forever}`;
+  equal((await node(child(polite), (kill) => kill('SIGTERM'))).code, 7);
+  equal((await node(child(forever), (kill) => kill('SIGTERM'))).signal, 'SIGTERM');
+  equal((await node(child(forever), (kill) => kill('SIGINT'))).signal, 'SIGINT');
+});
+
+const FIRST = ['unshare', '--pid', '--fork', '--mount-proc', '--kill-child'];
+
+test('process 1 ends as its child does', requires('process namespaces'), () => {
+  const program = script(`import { endAs, runChild } from '${SCRIPTS}/child.js';
+    const killed = 'process.kill(process.pid, "SIGKILL")';
+    endAs(await runChild(process.execPath, ['-e', killed]));
+    setTimeout(() => {}, 5_000);`);
+  const [command = '', ...args] = [...FIRST, process.execPath, ...program];
+  equal(spawnSync(command, args).status, 128 + 9);
+});
+
+test('process 1 ends by SIGTERM before its program listens', requires('process namespaces'), () => {
+  const program = script(`import { hearSignalsAsFirst } from '${BIN}/parent.js';
+    import { spawn } from 'node:child_process';
+    hearSignalsAsFirst();
+    spawn('kill', ['1']);
+    setTimeout(() => {}, 5_000);`);
+  const [command = '', ...args] = [...FIRST, process.execPath, ...program];
+  equal(spawnSync(command, args).status, 128 + 15);
+});
+
+test('a process stops normally when its parent has ended', () =>
+  withDirectory(async (directory) => {
+    const file = join(directory, 'program.js');
+    await writeFile(
+      file,
+      `process.on('SIGTERM', () => { console.log('stopped'); process.exit(); });
+      setTimeout(() => console.log('left alone'), 20_000);
+      console.log('up');`,
+    );
+    const underNpm = `import { endWithNpm } from '${BIN}/parent.js';
+      endWithNpm();
+      await import('${file}');`;
+    const workers = [
+      `['${SCRIPTS}/stand-in.js', process.pid, '${file}']`,
+      `['--input-type=module', '-e', ${JSON.stringify(underNpm)}]`,
+    ];
+    const ended = workers.map((args) => {
+      const starter = script(`import { spawn } from 'node:child_process';
+        const env = { ...process.env, npm_lifecycle_script: 'node scripts/start.js' };
+        spawn(process.execPath, ${args}, { stdio: 'inherit', env });`);
+      return node(starter, (kill) => kill('SIGKILL'));
+    });
+    for (const { stdout } of await Promise.all(ended)) equal(stdout, 'up\nstopped\n');
+  }));
+
+test('two set-ups exclude each other, and a dead one is no obstacle', () =>
+  withDirectory(async (directory) => {
+    const dead = 2 ** 30; // larger than any process id
+    await mkdir(join(directory, 'setup-lock'));
+    await writeFile(join(directory, 'setup-lock', 'pid'), String(dead));
+    // Each process fails if it finds the file of the other one.
+    const both = script(`import { withSetupLock } from '${SCRIPTS}/setup-lock.js';
+      import { rmSync, writeFileSync } from 'node:fs';
+      const inside = '${directory}/inside';
+      await withSetupLock('${directory}', async () => {
+        writeFileSync(inside, '', { flag: 'wx' });
+        await new Promise((resolve) => setTimeout(resolve, 100));
+        rmSync(inside);
+      }, () => {});`);
+    const ended = await Promise.all([node(both), node(both), node(both)]);
+    deepEqual(
+      ended.map(({ code, stderr }) => ({ code, stderr })),
+      ended.map(() => ({ code: 0, stderr: '' })),
+    );
+    deepEqual(await readdir(directory), []);
+  }));
+
+test('an image without tools is not reinstalled, and says which Node.js it needs', () =>
+  withDirectory(async (directory) => {
+    await cp(BIN, join(directory, 'bin'), { recursive: true });
+    await cp(SCRIPTS, join(directory, 'scripts'), { recursive: true });
+    await mkdir(join(directory, 'src/cli'), { recursive: true });
+    await writeFile(join(directory, 'src/cli/kvorum.ts'), "console.log('runs');");
+    await mkdir(join(directory, 'node_modules/commander'), { recursive: true });
+    const packages = { 'node_modules/commander': { version: '1.0.0' } };
+    const tools = { 'node_modules/node': { version: '26.0.0', dev: true } };
+    const lockFile = JSON.stringify({ packages: { ...packages, ...tools } });
+    await writeFile(join(directory, 'package-lock.json'), lockFile);
+    const installed = join(directory, 'node_modules/.package-lock.json');
+    await writeFile(installed, JSON.stringify({ packages }));
+    const program = join(directory, 'bin/kvorum.js');
+    equal((await node([program])).stdout, 'runs\n');
+    await rm(join(directory, 'node_modules/.kvorum-setup'));
+    const old = `Object.defineProperty(process.versions, 'node', { value: '20.20.2' });`;
+    const preload = `data:text/javascript,${encodeURIComponent(old)}`;
+    const { code, stderr } = await node(['--import', preload, program]);
+    match(stderr, /needs Node.js 22.18 or newer[\s\S]*fix: /);
+    equal(code, 1);
+  }));
+
+test('a failed installation is explained', async () => {
+  const explained = async (output: string) => {
+    const text = `import { explain } from '${SCRIPTS}/install-trouble.js';
+      console.log(explain(${JSON.stringify(output)}));`;
+    return (await node(script(text))).stdout;
+  };
+  match(await explained('npm error code ENOTFOUND'), /ENOTFOUND[\s\S]*offline[\s\S]*What to do/);
+  match(await explained('npm error code ENOSPC'), /the disk is full/);
+  match(await explained('npm error code EUSAGE'), /package-lock.json disagree/);
+  match(await explained('something else'), /something else[\s\S]*by hand/);
+});

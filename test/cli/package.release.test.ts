@@ -1,0 +1,228 @@
+// The package that `npm pack` makes, installed into an empty project without network access, and
+// used there like a user would.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { type TestContext, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { rolldown } from 'rolldown';
+import { isThorough } from '../../src/base/test-repeats.ts';
+import { freePorts } from '../support/free-ports.ts';
+
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+const TSC = join(ROOT, 'node_modules/typescript/bin/tsc');
+const NODE_TYPES = join(ROOT, 'node_modules/@types');
+/** Time limit of a command: installing and packing take seconds, more on a busy machine. */
+const COMMAND_MS_MAX = 5 * 60_000;
+
+/** A program that gets the address of a node and prints what it reads there. */
+const VISIT = `
+const kv = await connect({ nodes: [process.argv[2]] });
+await kv.update('visits', ([visits]) => String(Number(visits ?? 0) + 1));
+console.log(String((await kv.get('visits')).value));
+await kv.put('bad', {}).catch((error) => console.log(error instanceof KvorumError, error.code));
+await kv.close();
+`;
+
+const TYPED_VISIT = `
+import { connect, type KvorumClient, KvorumError, type Read } from 'kvorum/client';
+
+export async function visits(kv: KvorumClient): Promise<string> {
+  await kv.update('visits', ([visits]) => String(Number(visits ?? 0) + 1), { w: 'quorum' });
+  const read: Read = await kv.get('visits', { r: 2 });
+  return read.value?.toString() ?? 'none';
+}
+
+export function codeOf(error: unknown): string | undefined {
+  return error instanceof KvorumError ? error.code : undefined;
+}
+
+export const kv: Promise<KvorumClient> = connect({ nodes: ['127.0.0.1:7001'] });
+`;
+
+const LONGER = `
+export function merge(a: Uint8Array, b: Uint8Array): Uint8Array {
+  return a.length === b.length ? (Buffer.compare(a, b) < 0 ? b : a) : a.length < b.length ? b : a;
+}
+`;
+
+const KEYSPACES = `
+[[keyspaces]]
+number = 2
+name = "words"
+merge = "./longer.ts"
+`;
+
+test('the package, installed into an empty project', async (t) => {
+  const project = await install(t);
+  const cli = join(project, 'node_modules/.bin/kvorum');
+
+  await t.test('brings nothing but itself', async () => {
+    const packages = await readdir(join(project, 'node_modules'));
+    deepEqual(
+      packages.filter((name) => !name.startsWith('.')),
+      ['kvorum'],
+      'src/package.json is the place for what the program imports: it is built into the package',
+    );
+  });
+
+  await t.test('says which Node.js the program needs', async () => {
+    const old = `Object.defineProperty(process.versions, 'node', { value: '20.20.2' });`;
+    const preload = `data:text/javascript,${encodeURIComponent(old)}`;
+    const { code, stderr } = await run(['--import', preload, cli, '--version']);
+    match(stderr, /needs Node.js 22.18 or newer[\s\S]*fix:/);
+    equal(code, 1);
+  });
+
+  await t.test('carries the licences of what is built into it', async () => {
+    const text = await readFile(join(project, 'node_modules/kvorum/dist/licenses.txt'), 'utf8');
+    const { dependencies } = JSON.parse(await readFile(join(ROOT, 'src/package.json'), 'utf8'));
+    for (const name of Object.keys(dependencies)) match(text, new RegExp(`^${name} \\d`, 'm'));
+  });
+
+  await writeFile(join(project, 'longer.ts'), LONGER);
+  await writeFile(join(project, 'kvorum.toml'), KEYSPACES);
+  const port = await startDev(t, project, ['--config', 'kvorum.toml']);
+  const url = (i: number) => ['--url', `redis://127.0.0.1:${port + i}`];
+
+  await t.test('runs three nodes, which store and serve', async () => {
+    equal((await run([cli, 'put', 'greeting', 'hello', ...url(0)])).stdout, 'OK\n');
+    equal((await run([cli, 'get', 'greeting', ...url(2)])).stdout, 'hello\n');
+    const page = await fetch(`http://127.0.0.1:${port + 1_000}/v1/docs`);
+    equal(page.status, 200);
+  });
+
+  await t.test('merges with a module of the project', async () => {
+    const key = `http://127.0.0.1:${port + 1_000}/v1/keyspaces/words/keys/word`;
+    // The writes do not know of each other, so their values are siblings.
+    const context = (await fetch(key)).headers.get('x-kvorum-context') ?? '';
+    for (const body of ['tree', 'forest', 'wood']) {
+      const headers = { 'X-Kvorum-Context': context };
+      ok((await fetch(key, { method: 'PUT', body, headers })).ok);
+    }
+    equal(await (await fetch(key)).text(), 'forest');
+  });
+
+  await t.test('loads the merge module of the docs in every kind of file', async () => {
+    const page = await readFile(join(ROOT, 'docs/merge-functions.md'), 'utf8');
+    const [, typed = ''] = /```ts\n([^`]+)```/.exec(page) ?? [];
+    const plain = typed.replaceAll(': Record<string, number>', '');
+    const assigned = `${plain.replaceAll('export ', '')}module.exports = { values, merge };`;
+    const corpus = await readFile(join(ROOT, 'examples/cart-merge.corpus'));
+    await writeFile(join(project, 'cart-merge.corpus'), corpus);
+    const sources = { ts: typed, js: plain, mjs: plain, cjs: assigned };
+    for (const [extension, source] of Object.entries(sources)) {
+      const file = join(project, `cart-merge.${extension}`);
+      await writeFile(file, source);
+      const { stdout, stderr } = await run([cli, 'keyspace', 'check', file]);
+      equal(stderr, '');
+      match(stdout, /: lawful, /);
+    }
+  });
+
+  await t.test('the client is imported, required and bundled', async () => {
+    const names = '{ connect, KvorumError }';
+    const imported = `import ${names} from 'kvorum/client';${VISIT}`;
+    const required = `const ${names} = require('kvorum/client');(async () => {${VISIT}})();`;
+    await writeFile(join(project, 'visit.mjs'), imported);
+    await writeFile(join(project, 'visit.cjs'), required);
+    const bundler = await rolldown({ input: join(project, 'visit.mjs'), platform: 'node' });
+    // Outside of the project, where only the contents of the bundle can be found.
+    const bundled = join(project, '..', 'bundled.mjs');
+    await bundler.write({ file: bundled });
+    await bundler.close();
+    const files = [join(project, 'visit.mjs'), join(project, 'visit.cjs'), bundled];
+    for (const [i, file] of files.entries()) {
+      const { stdout, stderr } = await run([file, `127.0.0.1:${port}`]);
+      equal(stdout, `${i + 1}\ntrue BAD_OPTION\n`, stderr);
+    }
+  });
+
+  await t.test('the types of the client are clean in a strict project', async () => {
+    await writeFile(join(project, 'visits.mts'), TYPED_VISIT);
+    await writeFile(join(project, 'visits.cts'), TYPED_VISIT);
+    for (const resolution of isThorough ? ['node16', 'nodenext', 'bundler'] : ['nodenext']) {
+      // A project need not have the types of Node.js.
+      const types = resolution === 'nodenext' ? [] : ['node'];
+      await writeFile(join(project, 'tsconfig.json'), strictProject(resolution, types));
+      const { code, stdout } = await run([TSC, '-p', project]);
+      equal(code, 0, `${resolution}: ${stdout}`);
+    }
+  });
+});
+
+/** Returns the folder of a project in which only the package is installed. */
+async function install(t: TestContext): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-package-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
+  await npm(['pack', '--pack-destination', directory], ROOT);
+  const [packed] = await readdir(directory);
+  const project = join(directory, 'project');
+  await mkdir(project);
+  await npm(['init', '-y'], project);
+  await npm(['install', '--offline', '--no-audit', join(directory, packed as string)], project);
+  return project;
+}
+
+/** Starts three nodes, and returns the port of the first one when they are ready. */
+async function startDev(t: TestContext, cwd: string, flags: readonly string[]): Promise<number> {
+  const port = await freePorts(3);
+  const args = ['node_modules/.bin/kvorum', 'dev', '--port', String(port), ...flags];
+  const child = spawn(process.execPath, args, { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
+  t.after(() => end(child));
+  let stderr = '';
+  child.stderr.on('data', (chunk) => {
+    stderr += chunk;
+  });
+  for await (const line of createInterface({ input: child.stdout })) {
+    if (line === 'ready') return port;
+  }
+  throw new Error(`no cluster: ${stderr}`);
+}
+
+async function end(child: ChildProcess): Promise<void> {
+  if (child.exitCode !== null) return;
+  const closed = once(child, 'close');
+  child.kill('SIGTERM');
+  await closed;
+}
+
+async function npm(args: readonly string[], cwd: string): Promise<void> {
+  const options = { cwd, timeout: COMMAND_MS_MAX, shell: process.platform === 'win32' };
+  await new Promise<void>((resolve, reject) => {
+    execFile('npm', args, options, (error) => (error === null ? resolve() : reject(error)));
+  });
+}
+
+function run(args: readonly string[]) {
+  return new Promise<{ code: number | null; stdout: string; stderr: string }>((resolve) => {
+    const options = { timeout: COMMAND_MS_MAX };
+    const child = execFile(process.execPath, args, options, (_, stdout, stderr) => {
+      resolve({ code: child.exitCode, stdout, stderr });
+    });
+  });
+}
+
+function strictProject(moduleResolution: string, types: readonly string[]): string {
+  const isBundled = moduleResolution === 'bundler';
+  const compilerOptions = {
+    module: isBundled ? 'esnext' : moduleResolution,
+    moduleResolution,
+    target: 'es2022',
+    strict: true,
+    exactOptionalPropertyTypes: true,
+    noUncheckedIndexedAccess: true,
+    verbatimModuleSyntax: isBundled,
+    skipLibCheck: false,
+    noEmit: true,
+    types,
+    typeRoots: [NODE_TYPES],
+  };
+  const files = isBundled ? ['visits.mts'] : ['visits.mts', 'visits.cts'];
+  return JSON.stringify({ compilerOptions, files });
+}

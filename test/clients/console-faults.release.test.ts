@@ -1,0 +1,162 @@
+// The console when something is unusual: odd keys and values, a network that fails, a node that
+// joins, users without rights.
+
+import { equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { Browser } from '../support/browser.ts';
+import { startCluster } from '../support/cluster-fixture.ts';
+import { requires, toolPath } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+
+const codeOf = (key: string) => Buffer.from(key).toString('base64url');
+
+test('the console when something is unusual', requires('chromium'), async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const [n1] = cluster.nodes as [Node];
+  const redis = await cluster.connect(0);
+  const browser = await Browser.start(toolPath('chromium'));
+  t.after(() => browser.close());
+  const go = (place: string) => browser.open(`${n1.httpUrl}/#/${place}`);
+  const openKey = async (key: string) => {
+    await go(`data/default/${codeOf(key)}`);
+    await browser.see('Who has it');
+    await browser.field('Value');
+  };
+  const stored = async (key: string) => String(await redis.send('GET', key));
+
+  await t.test('an address that was mistyped leaves the other pages usable', async () => {
+    await go('data/default/%');
+    await browser.see('names no key');
+    await browser.click('Copies');
+    await browser.see('Are all copies the same?');
+  });
+
+  await t.test('what nobody touched of a value stays as it was', async () => {
+    await redis.send('SET', 'order', '{"id":12345678901234567890,"paid":false}');
+    await openKey('order');
+    const json = await browser.field('Value');
+    await browser.type('Value', json.replace('false', 'true'));
+    await browser.click('Save');
+    await until('it is saved', async () => (await stored('order')).includes('true'));
+    ok((await stored('order')).includes('12345678901234567890'));
+
+    await redis.send('SET', 'mail', 'one\r\ntwo\r\n');
+    await openKey('mail');
+    await browser.type('Value', `${await browser.field('Value')}three`);
+    await browser.click('Save');
+    await until('it is saved', async () => (await stored('mail')) === 'one\r\ntwo\r\nthree');
+  });
+
+  await t.test('a value keeps the time at which it expires, whatever the clock here', async () => {
+    await redis.send('SET', 'session', '', 'EX', '5000');
+    await openKey('session');
+    await browser.evaluate('{ const now = Date.now; Date.now = () => now() + 86_400_000; }');
+    const url = `${n1.httpUrl}/v1/keyspaces/default/keys/session`;
+    const tag = async () => (await fetch(url)).headers.get('etag');
+    const before = await tag();
+    await browser.click('Save');
+    await until('it is saved', async () => (await tag()) !== before);
+    const left = Number(await redis.send('TTL', 'session'));
+    ok(left > 4_000 && left <= 5_000, `${left} s`);
+  });
+
+  await t.test('what somebody else wrote meanwhile is kept', async () => {
+    await openKey('order');
+    await redis.send('SET', 'order', 'theirs');
+    await browser.type('Value', 'mine');
+    await browser.click('Save');
+    await browser.see('Somebody has changed this key');
+    equal(await stored('order'), 'theirs');
+  });
+
+  await t.test('the empty key is opened from the list, which stays as it is', async () => {
+    await redis.send('SET', '', 'of the empty key');
+    await go('data/default');
+    await browser.type('Part of a key, or a pattern with *', 'or');
+    await browser.click('Find');
+    await browser.see('1 found among');
+    await browser.type('Part of a key, or a pattern with *', '');
+    await browser.click('Find');
+    await browser.click('the empty key');
+    await browser.see('Who has it');
+    equal(await browser.field('Value'), 'of the empty key');
+  });
+
+  await t.test('without a network nothing counts as healthy, and with it all is well', async () => {
+    await go('');
+    await browser.see('Healthy');
+    await browser.block('*');
+    await browser.see('No node answers');
+    ok(!(await browser.text()).includes('can be read and written'));
+    await browser.block();
+    await browser.see('Healthy', 60_000);
+  });
+
+  await t.test('the node that serves the page needs no address of its own', async () => {
+    await browser.block('*//127.0.0.1:*');
+    await browser.open(`${n1.httpUrl.replace('127.0.0.1', 'localhost')}/#/traffic`);
+    await browser.see('SET', 30_000);
+    await browser.see('cannot reach n2 and n3');
+    await browser.block();
+  });
+
+  await t.test('a node that joins is asked too', async () => {
+    await go('traffic');
+    await browser.see('SET', 30_000);
+    const n4 = await cluster.join();
+    await browser.see(`Reload this page to see ${n4.name} too`, 30_000);
+    const isSeen = async () => {
+      await browser.click('Copies');
+      await browser.see('Are all copies the same?');
+      await browser.click('Traffic');
+      await browser.see('SET', 30_000);
+      return !(await browser.text()).includes('Reload');
+    };
+    await until('it is asked after another page was opened', isSeen, { msMax: 60_000 });
+  });
+
+  await t.test('one wrong password is one failed login, and another user may log in', async () => {
+    const admin = await cluster.connect(1, { timeoutMs: 60_000 });
+    await admin.send('ACL', 'SETUSER', 'shop', 'on', '>secret', '~*', '+get');
+    await admin.send('ACL', 'SETUSER', 'default', 'resetpass', '>secret');
+    const failures = () => n1.log.split('login failed').length - 1;
+    await go('');
+    await browser.see('Password');
+    await browser.type('Password', 'wrong');
+    await browser.click('Log in');
+    await browser.see('the user or the password is wrong');
+    const before = failures();
+    ok(before > 0);
+    await new Promise((resolve) => setTimeout(resolve, 4_000));
+    equal(failures(), before);
+    await browser.type('User', 'shop');
+    await browser.type('Password', 'secret');
+    await browser.click('Log in');
+    await browser.see('no right to info');
+    await browser.type('User', 'default');
+    await browser.type('Password', 'secret');
+    await browser.click('Log in');
+    await browser.see('nodes are up');
+  });
+
+  await t.test('a node that is down is named where it lacks', async () => {
+    await cluster.kill(2);
+    await go('');
+    await browser.see('n3 is down');
+    await browser.evaluate(`window.advice = document.querySelector('.advice span'); 1`);
+    const before = await browser.text();
+    await until('time goes on', async () => (await browser.text()) !== before);
+    ok(await browser.evaluate('window.advice.isConnected'), 'what is selected stays');
+    await go('ring');
+    await browser.see('down, ');
+    await browser.click('Give it up …');
+    await browser.see('n3 is given up');
+    await browser.click('No');
+    await cluster.kill(0);
+    await cluster.restart(0);
+    await go('');
+    await browser.see('3 of 4 nodes are up'); // although n1 has never heard n3
+  });
+});
+
+type Node = Awaited<ReturnType<typeof startCluster>>['nodes'][number];

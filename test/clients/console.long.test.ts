@@ -1,0 +1,165 @@
+// The console in a real browser, on three real nodes: each task is done by clicking.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { Browser } from '../support/browser.ts';
+import { startCluster } from '../support/cluster-fixture.ts';
+import { requires, toolPath } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+
+const BREAK = `document.title = 'broken'`;
+const MARKUP = `<img src=x onerror="${BREAK}"><script>${BREAK}</script>`;
+/** Whether the line of the first node has the colour of that node in the present scheme. */
+const HAS_ITS_COLOUR = `(() => {
+  const probe = document.body.appendChild(document.createElement('i'));
+  probe.style.color = 'var(--node-0)';
+  const { color } = getComputedStyle(probe);
+  probe.remove();
+  const markers = [...document.querySelectorAll('.u-series .u-marker')];
+  return markers.some((each) => getComputedStyle(each).borderTopColor === color);
+})()`;
+const FIRST_VIEW_BYTES_MAX = 100_000;
+
+test('the console', requires('chromium'), async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const [n1, n2, n3] = cluster.nodes as [Node, Node, Node];
+  const redis = await cluster.connect(0);
+  const browser = await Browser.start(toolPath('chromium'));
+  t.after(() => browser.close());
+  const go = (place: string) => browser.open(`${n1.httpUrl}/#/${place}`);
+
+  await t.test('the first view is small, and asks no other host', async () => {
+    await go('');
+    await browser.see('Healthy');
+    await browser.see('3 of 3 nodes are up');
+    const loaded = await browser.evaluate<string[]>(
+      `performance.getEntriesByType('resource').map(({ name }) => name)`,
+    );
+    const files = loaded.filter((url) => url.includes('/console/'));
+    deepEqual([...new Set(loaded.map((url) => new URL(url).origin))], [n1.httpUrl]);
+    const texts = await Promise.all(files.map(async (url) => (await fetch(url)).text()));
+    const bytes = texts.reduce((sum, text) => sum + gzipSync(text).length, 0);
+    ok(bytes < FIRST_VIEW_BYTES_MAX, `${bytes} bytes`);
+  });
+
+  await t.test('finds, shows, changes, expires and deletes a key', async () => {
+    await redis.send('SET', 'user:1', '{"name":"Ann"}');
+    await redis.send('SET', 'other', 'x');
+    await go('data/default');
+    await browser.see('2 found among 2 keys');
+    await browser.type('Part of a key, or a pattern with *', 'user:*');
+    await browser.click('Find');
+    await browser.see('1 found among 2 keys');
+    await browser.click('user:1');
+    await browser.see('All nodes have the same.');
+    equal(await browser.field('Value'), '{"name":"Ann"}');
+    await browser.click('JSON');
+    await browser.see('indented only for reading');
+    equal(await browser.field('Value'), '{\n  "name": "Ann"\n}');
+    await browser.click('Text');
+    await browser.type('Value', '{"name":"Bo"}');
+    await browser.type('Expires in seconds', '500');
+    await browser.evaluate(`void (window.editedForm = document.querySelector('form.value'))`);
+    await browser.click('Save');
+    await until(
+      'the value is saved',
+      async () => String(await redis.send('GET', 'user:1')) === '{"name":"Bo"}',
+    );
+    ok(Number(await redis.send('TTL', 'user:1')) > 400);
+    await until('the page shows it', () => {
+      return browser.evaluate<boolean>(`!window.editedForm.isConnected`);
+    });
+    equal(await browser.field('Value'), '{"name":"Bo"}');
+    await browser.click('Delete …');
+    await browser.click('Delete');
+    await until('the key is gone', async () => (await redis.send('EXISTS', 'user:1')) === 0);
+  });
+
+  await t.test('a value and a key full of markup stay text', async () => {
+    await redis.send('SET', MARKUP, MARKUP);
+    await browser.type('Part of a key, or a pattern with *', '');
+    await browser.click('Find');
+    await browser.click(MARKUP);
+    await until('the value is shown', () =>
+      browser.evaluate<boolean>(
+        `document.querySelector('textarea')?.value === ${JSON.stringify(MARKUP)}`,
+      ),
+    );
+    equal(await browser.evaluate(`document.querySelectorAll('img, body script').length`), 0);
+    match(await browser.evaluate('document.title'), /Kvorum/);
+  });
+
+  await t.test('siblings become one value', async () => {
+    const url = `${n1.httpUrl}/v1/keyspaces/siblings/keys/cart`;
+    const context = (await fetch(url)).headers.get('x-kvorum-context') ?? '';
+    for (const body of ['milk', 'eggs']) {
+      await fetch(url, { method: 'PUT', body, headers: { 'x-kvorum-context': context } });
+    }
+    await go('data/siblings/Y2FydA');
+    await browser.see('2 values stand beside each other');
+    await browser.click('Take value 2');
+    await browser.type('Value', 'milk and eggs');
+    await browser.click('Save');
+    await until(
+      'one value is left',
+      async () => (await (await fetch(url)).text()) === 'milk and eggs',
+    );
+  });
+
+  await t.test('traffic, copies and snippets are there', async () => {
+    await go('traffic');
+    await browser.see('SET', 30_000);
+    for (const scheme of ['dark', 'light'] as const) {
+      await browser.setScheme(scheme);
+      await until(`the charts are ${scheme}`, () => browser.evaluate<boolean>(HAS_ITS_COLOUR));
+    }
+    await go('copies');
+    await browser.click('Compare and repair now');
+    await browser.see('Done. ', 60_000);
+    await go('connect');
+    await browser.see(`redis-cli -h 127.0.0.1 -p ${n1.port} set greeting hello`);
+  });
+
+  await t.test('a node of three leaves only after the loss of a copy was shown', async () => {
+    await go('ring');
+    await browser.click('Let it leave …');
+    await browser.see('But keys would keep 2 of 3 copies');
+    await browser.see('slots would move without copying any data');
+    await browser.see('Yes, give up the copies');
+    await browser.click('No');
+  });
+
+  await t.test('another share is planned, confirmed, and moves', async () => {
+    await go('ring');
+    await browser.see('Members in epoch 1');
+    await browser.type('Share', '2');
+    await browser.click('Change …');
+    await browser.see('slots would move');
+    await browser.click('Yes, move them');
+    await browser.see('Keys are moving', 30_000);
+    await until(
+      'the slots have moved',
+      async () => !(await browser.text()).includes('Keys are moving'),
+      { msMax: 120_000 },
+    );
+  });
+
+  await t.test('a node that dies is named within 3 s, also if it served the page', async () => {
+    await go('');
+    await browser.see('3 of 3 nodes are up', 60_000);
+    for (const victim of [n3, n1]) {
+      const diedMs = performance.now();
+      await cluster.kill(cluster.nodes.indexOf(victim));
+      await browser.see(`${victim.name} is down`);
+      t.diagnostic(`${victim.name} was named after ${Math.round(performance.now() - diedMs)} ms`);
+      if (victim === n3) {
+        await cluster.restart(2);
+        await browser.see('3 of 3 nodes are up', 60_000);
+      }
+    }
+    await browser.see(`as ${n2.name} sees it`);
+  });
+});
+
+type Node = Awaited<ReturnType<typeof startCluster>>['nodes'][number];

@@ -1,0 +1,79 @@
+// Clients of all kinds on their defaults while the cluster changes under them: a node joins, and
+// one that they knew at first leaves. No request fails, cluster clients and the TypeScript client
+// find the newcomer, and receipts name the epoch.
+
+import { equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { hasCode } from '../../src/base/errors.ts';
+import { connect } from '../../src/client/kvorum-client.ts';
+import type { TopologyReport } from '../../src/node/store.ts';
+import { ClientCrowd } from '../support/client-crowd.ts';
+import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { until } from '../support/until.ts';
+
+/** Slots take seconds, and a minute on a busy machine. */
+const PATIENT = { everyMs: 250, msMax: 240_000 };
+/** ioredis, iovalkey and node-redis with a cluster, scripts, and the TypeScript client. */
+const FOLLOWERS = 5;
+/** They send keys of enough slots to be known as cluster clients. */
+const REQUESTS = 5_000;
+
+test('clients go on while nodes join and leave', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const { address, httpUrl } = cluster.nodes[0] as RunningNode;
+  const topology = async () => {
+    return (await (await fetch(`${httpUrl}/v1/topology`)).json()) as TopologyReport;
+  };
+  const settled = (...names: string[]) => {
+    return until(
+      `the slots rest on ${names}`,
+      async () => {
+        const { members, moves } = await topology();
+        const owning = members.filter(({ slots }) => slots > 0).map(({ name }) => name);
+        return moves === undefined && owning.sort().join() === names.join();
+      },
+      PATIENT,
+    );
+  };
+  const client = await connect({ nodes: [address] });
+  t.after(() => client.close());
+  /** On a busy machine a write may miss its time limit. Then it is written again. */
+  const epochOfReceipt = () => {
+    return until('a receipt', async () => {
+      const written = await client.put('receipt', 'x').catch((error) => {
+        if (!hasCode(error, 'INDETERMINATE')) throw error;
+      });
+      return written?.isApplied ? written.epoch : undefined;
+    });
+  };
+  equal(await epochOfReceipt(), 1);
+
+  const crowd = await ClientCrowd.start(cluster);
+  try {
+    await until('clients are known', () => crowd.requests > REQUESTS, PATIENT);
+    const newcomer = await cluster.join();
+    await settled('n1', 'n2', 'n3', 'n4');
+    const redis = await newcomer.connect({ timeoutMs: 60_000 });
+    await until('clients have found n4', async () => {
+      const list = String(await redis.send('CLIENT', 'LIST'))
+        .trim()
+        .split('\n');
+      return list.length > FOLLOWERS;
+    });
+    await redis.close();
+    const { code, stderr } = await runKvorum(['plan', '--remove', 'n2', '--yes', '--url', httpUrl]);
+    equal(code, 0, stderr);
+    await settled('n1', 'n3', 'n4');
+    const isGone = async () => {
+      return (await topology()).members.find(({ name }) => name === 'n2')?.state === 'gone';
+    };
+    await until('n2 has left', isGone, PATIENT);
+    await cluster.kill(1, 'SIGTERM');
+  } finally {
+    await crowd.stop();
+  }
+  const { epoch } = await topology();
+  ok(epoch > 1);
+  equal(await epochOfReceipt(), epoch);
+  crowd.check(t, 'one joined and one left');
+});

@@ -1,0 +1,116 @@
+// Popular libraries for Redis, each doing on three nodes what it is for: the programs in
+// test/libraries/, with the versions of its lock file. docs/libraries.md has what came of it;
+// the test fails if that page says anything else.
+//
+//   KVORUM_WRITE_DOCS=yes npm test -- test/libraries     writes the table of that page
+
+import { deepEqual, equal, match } from 'node:assert/strict';
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { withSection } from '../../bench/figures-page.ts';
+import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
+import { installLibraries, PROGRAMS } from '../support/install-libraries.ts';
+import { requires } from '../support/tools.ts';
+
+const PAGE = fileURLToPath(new URL('../../docs/libraries.md', import.meta.url));
+const EXPORTER = 'prometheus-redis-exporter';
+const PROGRAM_MS_MAX = 2 * 60_000;
+/** A program opens with the name of its library and what that does. */
+const HEADER = /^\/\/ (\S+): ((?:.*\n\/\/ )*.*)\n\n/;
+const LAST = 2;
+
+/** The name of a library, what its program does, and whether it works. */
+type Row = readonly string[];
+
+interface Program {
+  readonly file: string;
+  readonly library: string;
+  readonly purpose: string;
+}
+
+test('libraries do what they are for', async (t) => {
+  const folder = installLibraries(t);
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const rows: Row[] = [];
+  const names = readdirSync(PROGRAMS).filter((name) => name.endsWith('.js'));
+  for (const { file, library, purpose } of names.flatMap(programIn)) {
+    const options = library === EXPORTER ? requires(EXPORTER) : {};
+    await t.test(library, options, async () => {
+      rows.push([library, purpose, await outcomeOf(cluster, join(folder, file))]);
+    });
+  }
+  const page = readFileSync(PAGE, 'utf8');
+  if (process.env.KVORUM_WRITE_DOCS !== undefined) {
+    writeFileSync(PAGE, withSection(page, 'libraries', tableOf(rows)));
+    return;
+  }
+  const stated = rowsIn(page).filter(([library]) => rows.some((row) => row[0] === library));
+  deepEqual(stated, rows);
+  equal(rowsIn(page).length, names.flatMap(programIn).length);
+});
+
+function programIn(file: string): Program[] {
+  const [, library, lines = ''] = HEADER.exec(readFileSync(join(PROGRAMS, file), 'utf8')) ?? [];
+  const purpose = lines.replaceAll('\n// ', ' ').replace(/\.$/, '');
+  return library === undefined ? [] : [{ file, library, purpose }];
+}
+
+/** `yes`, the uses that fail, or what Kvorum lacks for it. Any other failure fails the test. */
+async function outcomeOf(cluster: RunningCluster, file: string): Promise<string> {
+  const ports = (port: 'port' | 'httpPort') => cluster.nodes.map((node) => node[port]).join();
+  const env = { KVORUM_PORTS: ports('port'), KVORUM_HTTP_PORTS: ports('httpPort') };
+  const child = fork(file, {
+    cwd: join(file, '..'),
+    env: { ...process.env, ...env },
+    silent: true,
+    timeout: PROGRAM_MS_MAX,
+    killSignal: 'SIGKILL',
+  });
+  const unsupported: string[] = [];
+  child.on('message', async (wish: 'kill' | 'restart' | { unsupported: string }) => {
+    if (wish === 'kill') await cluster.kill(LAST);
+    else if (wish === 'restart') await cluster.restart(LAST);
+    else unsupported.push(wish.unsupported);
+    child.send('done');
+  });
+  child.stdout?.resume();
+  const closed = once(child, 'close');
+  const complaints = await text(child.stderr as NodeJS.ReadableStream);
+  const [code, signal] = await closed;
+  if (code === 0) return unsupported.length === 0 ? 'yes' : `except ${unsupported.join(', ')}`;
+  const [, kind] = /Kvorum has no ([^:]+):/.exec(complaints) ?? [];
+  match(
+    String(kind),
+    /^(?!undefined)/,
+    `${basename(file)} ended (${code ?? signal}): ${complaints}`,
+  );
+  return `no: there are no ${kind}`;
+}
+
+function tableOf(rows: readonly Row[]): string {
+  const all: Row[] = [['library', 'what it did on three nodes', 'works'], ...rows];
+  const widths = [0, 1, 2].map((column) => Math.max(...all.map((row) => row[column]!.length)));
+  const lines = all.map((row) => row.map((cell, column) => cell.padEnd(widths[column]!)));
+  lines.splice(
+    1,
+    0,
+    widths.map((width) => '-'.repeat(width)),
+  );
+  return `\n${lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}\n`;
+}
+
+function rowsIn(page: string): Row[] {
+  const [, section = ''] = page.split(/<!-- (?:begin libraries|end) -->/);
+  const lines = section.split('\n').filter((line) => line.startsWith('|'));
+  return lines.slice(2).map((line) =>
+    line
+      .split('|')
+      .slice(1, 4)
+      .map((cell) => cell.trim()),
+  );
+}

@@ -1,0 +1,123 @@
+// What redis_exporter and RedisInsight send, as their sources have it, and the hand of an operator
+// on the clients of a node, over real connections.
+
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
+import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { startCluster } from '../support/cluster-fixture.ts';
+import { RawSocket } from '../support/raw-socket.ts';
+
+/** For busy machines. */
+const PATIENT = { timeoutMs: 30_000 };
+const EXPORTER = [
+  'CLIENT SETNAME redis_exporter',
+  'CONFIG GET *',
+  'INFO ALL',
+  'CLUSTER INFO',
+  'LATENCY LATEST',
+  'LATENCY HISTOGRAM',
+  'SLOWLOG LEN',
+  'SLOWLOG GET 1',
+  'CLIENT LIST',
+];
+const INSIGHT = [
+  'INFO',
+  'MODULE LIST',
+  'DBSIZE',
+  'CLIENT LIST',
+  'CONFIG GET databases',
+  'CLUSTER INFO',
+  'CLUSTER SLOTS',
+  'CLUSTER SHARDS',
+  'CLUSTER NODES',
+  'COMMAND',
+  'SCAN 0 MATCH * COUNT 200',
+  'TYPE greeting',
+  'TTL greeting',
+  'MEMORY USAGE greeting SAMPLES 0',
+  'OBJECT ENCODING greeting',
+  'SLOWLOG GET 50',
+  'CONFIG GET slowlog*',
+  'CONFIG SET slowlog-max-len 128 slowlog-log-slower-than 10000',
+  'MEMORY STATS',
+  'MEMORY DOCTOR',
+  'CONFIG GET io-threads',
+];
+
+test('monitoring tools and operators', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const redis = await cluster.connect(0, PATIENT);
+  t.after(() => redis.close());
+  const ask = (line: string, by: RespConnection = redis) => by.send(...line.split(' '));
+  await ask('SET greeting hello');
+
+  for (const [tool, lines] of Object.entries({ redis_exporter: EXPORTER, RedisInsight: INSIGHT })) {
+    for (const protocol of [2, 3] as const) {
+      await t.test(`${tool} gets no error in RESP${protocol}`, async () => {
+        const connection = await cluster.connect(0, { ...PATIENT, protocol });
+        for (const line of lines) {
+          const reply = await ask(line, connection);
+          ok(!(reply instanceof ReplyError), `${line}: ${reply}`);
+        }
+        await connection.close();
+      });
+    }
+  }
+
+  await t.test('SLOWLOG has what took long', async () => {
+    await ask('SLOWLOG RESET');
+    equal(await ask('DEBUG SLEEP 0.05'), 'OK');
+    const [entry] = (await ask('SLOWLOG GET')) as RespValue[][];
+    const [id, , tookUs, words] = entry as RespValue[];
+    equal(typeof id, 'number');
+    ok((tookUs as number) >= 50_000);
+    deepEqual((words as RespValue[]).map(String), ['DEBUG', 'SLEEP', '0.05']);
+  });
+
+  await t.test('MONITOR shows the commands of other clients, and no passwords', async () => {
+    const watcher = await RawSocket.open(cluster.nodes[0]!.port);
+    equal(await watcher.send('MONITOR\r\n').line(), '+OK');
+    await ask('SET greeting a"b');
+    await ask('AUTH nobody secret');
+    await ask('GET greeting');
+    const at = /^\+\d+\.\d{6} \[0 127\.0\.0\.1:\d+\] /;
+    const seen: string[] = [];
+    while (!seen.at(-1)?.startsWith('"GET"')) {
+      const line = await watcher.line();
+      match(line, at);
+      seen.push(line.replace(at, ''));
+    }
+    deepEqual(seen, [
+      '"SET" "greeting" "a\\"b"',
+      '"AUTH" "(redacted)" "(redacted)"',
+      '"GET" "greeting"',
+    ]);
+    watcher.close();
+  });
+
+  await t.test('CLIENT PAUSE lets commands wait, and UNPAUSE ends it', async () => {
+    const operator = await cluster.connect(0, PATIENT);
+    equal(await ask('CLIENT PAUSE 60000 WRITE', operator), 'OK');
+    equal(String(await ask('GET greeting')), 'a"b');
+    let isWritten = false;
+    const writing = ask('SET greeting later').then((reply) => {
+      isWritten = true;
+      return reply;
+    });
+    equal(String(await ask('GET greeting', operator)), 'a"b');
+    equal(isWritten, false);
+    equal(await ask('CLIENT UNPAUSE', operator), 'OK');
+    equal(await writing, 'OK');
+    await operator.close();
+  });
+
+  await t.test('CLIENT KILL closes a connection', async () => {
+    const victim = await cluster.connect(0);
+    const id = String(await ask('CLIENT ID', victim));
+    equal(await ask(`CLIENT KILL ID ${id}`), 1);
+    await rejects(async () => {
+      for (;;) await ask('PING', victim);
+    });
+  });
+});

@@ -1,0 +1,137 @@
+// Messages, keyspace events and invalidations reach the clients that people use, through any of
+// three nodes. What depends on time or on faults is tested in sim/redis/.
+
+import { deepEqual, equal, match } from 'node:assert/strict';
+import { after, before, it } from 'node:test';
+import { Redis } from 'ioredis';
+import { createClient } from 'redis';
+import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
+import { until } from '../support/until.ts';
+
+let cluster: RunningCluster;
+
+before(async () => {
+  cluster = await startCluster({ nodes: 3 });
+});
+
+after(() => cluster.stop());
+
+function urlOf(node: number): string {
+  return cluster.nodes[node]?.url ?? '';
+}
+
+it('ioredis and node-redis hear each other through different nodes', async (t) => {
+  const listener = new Redis(urlOf(0));
+  const speaker = new Redis(urlOf(1));
+  const other = await createClient({ url: urlOf(2) }).connect();
+  t.after(() => Promise.all([listener.quit(), speaker.quit(), other.close()]));
+  const heard: string[] = [];
+  listener.on('message', (channel, message) => heard.push(`ioredis ${channel} ${message}`));
+  listener.on('pmessage', (pattern, channel, message) => {
+    heard.push(`ioredis ${pattern} ${channel} ${message}`);
+  });
+  await listener.subscribe('news');
+  await listener.psubscribe('n?ws');
+  await other.subscribe('news', (message, channel) => {
+    heard.push(`node-redis ${channel} ${message}`);
+  });
+  equal(await speaker.publish('news', 'first'), 3);
+  equal(await speaker.publish('other', 'unheard'), 0);
+  deepEqual(await speaker.pubsub('NUMSUB', 'news'), ['news', 2]);
+  deepEqual(await speaker.pubsub('CHANNELS'), ['news']);
+  const expected = ['ioredis n?ws news first', 'ioredis news first', 'node-redis news first'];
+  await until('all have heard it', () => heard.length >= 3);
+  deepEqual(heard.toSorted(), expected);
+});
+
+it('messages keep their order, and sharded channels are channels of their own', async (t) => {
+  const heard: string[] = [];
+  const onPush = (push: unknown) => heard.push((push as Buffer[]).slice(0, 3).join(' '));
+  const listener = await cluster.connect(0, { protocol: 3, onPush });
+  const speaker = await cluster.connect(2);
+  t.after(() => Promise.all([listener.close(), speaker.close()]));
+  listener.send('SSUBSCRIBE', 'orders').catch(() => undefined); // a push answers it
+  await until('it listens', () => heard.length === 1);
+  const numbers = Array.from({ length: 2_000 }, (_, n) => n);
+  const counts = await Promise.all(numbers.map((n) => speaker.send('SPUBLISH', 'orders', n)));
+  equal(await speaker.send('PUBLISH', 'orders', 'x'), 0);
+  deepEqual([...new Set(counts)], [1]);
+  deepEqual(
+    heard.slice(1),
+    numbers.map((n) => `smessage orders ${n}`),
+  );
+});
+
+it('who does not read is cut off, and nobody else notices', async (t) => {
+  const sleeper = new Redis(urlOf(0), { retryStrategy: () => null });
+  const speaker = await cluster.connect(1);
+  t.after(() => speaker.close());
+  await sleeper.subscribe('flood');
+  sleeper.stream.pause();
+  const closed = new Promise((resolve) => sleeper.on('close', resolve));
+  const message = Buffer.alloc(1024 * 1024);
+  const isOver = async () => (await speaker.send('PUBLISH', 'flood', message)) === 0;
+  await until('it is cut off', isOver, { everyMs: 1 });
+  match(cluster.nodes[0]?.log ?? '', /slow-reader-closed/);
+  sleeper.stream.resume();
+  await closed;
+});
+
+/** A client of one node that hears all events as `set k`. */
+async function listenerOn(node: number): Promise<{ readonly heard: string[]; close(): void }> {
+  const listener = new Redis(cluster.nodes[node]?.url ?? '');
+  const heard: string[] = [];
+  listener.on('pmessage', (_, channel: string, key) => heard.push(`${channel.slice(15)} ${key}`));
+  await listener.psubscribe('__keyevent@0__:*');
+  return { heard, close: () => listener.disconnect() };
+}
+
+it('events of writes through all nodes are heard on each, once', async (t) => {
+  const writers = await Promise.all(
+    cluster.nodes.map(({ url }) => createClient({ url }).connect()),
+  );
+  t.after(() => Promise.all(writers.map((each) => each.close())));
+  type Writer = (typeof writers)[number];
+  const [first, second, third] = writers as [Writer, Writer, Writer];
+  await first.set('silent', 'x');
+  await second.configSet('notify-keyspace-events', 'KEA');
+  const listeners = await Promise.all([0, 1, 2].map(listenerOn));
+  const expected: string[] = [];
+  for (const [place, writer] of writers.entries()) {
+    await writer.set(`a${place}`, '1');
+    await writer.incr(`a${place}`);
+    await writer.multi().append(`a${place}`, 'x').del(`a${place}`).exec();
+    expected.push(...['set', 'incrby', 'append', 'del'].map((event) => `${event} a${place}`));
+  }
+  const at = `${cluster.nodes[1]?.httpUrl}/v1/keyspaces/default/keys/web`;
+  equal((await fetch(at, { method: 'PUT', body: 'x' })).status, 204);
+  equal((await fetch(at, { method: 'DELETE' })).status, 204);
+  expected.push('set web', 'del web');
+  await first.set('last', 'x');
+  expected.push('set last');
+  for (const { heard, close } of listeners) {
+    await until('all events are heard', () => heard.length >= expected.length);
+    deepEqual(heard.toSorted(), expected.toSorted());
+    close();
+  }
+  await third.configSet('notify-keyspace-events', '');
+  const silent = await listenerOn(0);
+  await first.set('silent', 'x');
+  await second.publish('__keyevent@0__:end', 'x');
+  await until('the end is heard', () => silent.heard.length > 0);
+  deepEqual(silent.heard, ['end x']);
+  silent.close();
+});
+
+it('node-redis keeps values by itself, and hears when they change', async (t) => {
+  const url = cluster.nodes[0]?.url ?? '';
+  const reader = createClient({ url, RESP: 3, clientSideCache: { ttl: 0, maxEntries: 100 } });
+  await reader.connect();
+  const writer = await createClient({ url: cluster.nodes[1]?.url ?? '' }).connect();
+  t.after(() => Promise.all([reader.close(), writer.close()]));
+  for (const value of ['1', '2', '3']) {
+    await writer.set('kept', value);
+    await until('the new value is read', async () => (await reader.get('kept')) === value);
+    equal(await reader.get('kept'), value);
+  }
+});

@@ -1,0 +1,147 @@
+// Sends the same drawn commands, valid and invalid, to redis-server and to real nodes: one alone
+// and three together. The replies must be the same byte for byte, in RESP2 and RESP3.
+//
+// Each stream of commands has keys of its own. In every other one they share a slot, and some of
+// the commands are transactions.
+//
+//   KVORUM_FUZZ=110 npm test -- redis-comparison     211,200 commands to either cluster
+
+import { deepEqual, ok } from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { timesOf } from '../../src/base/test-repeats.ts';
+import { ReplyParser } from '../../src/client/reply-parser.ts';
+import { encodeCommand } from '../../src/client/resp-connection.ts';
+import { drawCommand } from '../../src/server/resp/commands/test-drawn-commands.ts';
+import { TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
+import { startCluster } from '../support/cluster-fixture.ts';
+import { RawSocket } from '../support/raw-socket.ts';
+import { requires } from '../support/tools.ts';
+
+const STREAMS = 16;
+const BATCH = 20;
+const BATCHES = timesOf(3);
+const END = 'the end of a batch';
+/** What Kvorum adds to an error of Redis. */
+const HINT = /\(Kvorum has no [^)]*\)/;
+
+for (const nodes of [1, 3]) {
+  test(`replies of ${nodes} nodes and of redis-server`, requires('redis7'), async (t) => {
+    const redis = await TestRedisServer.start();
+    t.after(() => redis.stop());
+    const cluster = await startCluster({ nodes, owner: t });
+    for (const protocol of [2, 3]) {
+      await t.test(`RESP${protocol}`, async (t) => {
+        const streams = Array.from({ length: STREAMS }, (_, stream) => {
+          const port = cluster.nodes[stream % nodes]!.port;
+          return compare({ ports: [port, redis.port], stream, protocol });
+        });
+        report(t, await Promise.all(streams));
+      });
+    }
+  });
+}
+
+interface Comparison {
+  readonly ports: readonly [ours: number, theirs: number];
+  readonly stream: number;
+  readonly protocol: number;
+}
+
+interface Outcome {
+  readonly compared: number;
+  /** The first one. */
+  readonly difference: string | undefined;
+}
+
+async function compare({ ports, stream, protocol }: Comparison): Promise<Outcome> {
+  let sockets = await connected(ports, protocol);
+  let compared = 0;
+  let difference: string | undefined;
+  for (let batch = 0, life = 0; batch < BATCHES && difference === undefined; batch++) {
+    const name = `${protocol}-${stream}-${life}`;
+    const prefix = stream % 2 === 0 ? `{${name}}` : `${name}:`;
+    const commands = drawBatch(((protocol * STREAMS + stream) * BATCHES + batch) * BATCH, prefix);
+    const [ours, theirs] = await Promise.all(sockets.map((each) => repliesTo(commands, each)));
+    if (ours !== undefined && theirs !== undefined) {
+      compared += BATCH;
+      difference = differenceIn(commands, [ours, theirs]);
+      continue;
+    }
+    // Commands that waited for too long were not carried out: the next ones need other keys.
+    life += 1;
+    for (const socket of sockets) socket.close();
+    sockets = await connected(ports, protocol);
+  }
+  for (const socket of sockets) socket.close();
+  return { compared, difference };
+}
+
+async function connected(ports: readonly number[], protocol: number): Promise<RawSocket[]> {
+  const sockets = await Promise.all(ports.map((port) => RawSocket.open(port)));
+  await Promise.all(sockets.map((socket) => repliesTo([['HELLO', String(protocol)]], socket)));
+  return sockets;
+}
+
+/** Commands on keys with this prefix. If it is a common tag, some are in a transaction. */
+function drawBatch(first: number, prefix: string): readonly (readonly string[])[] {
+  // Odd seeds: each even one draws the same as the next.
+  const drawn = Array.from({ length: BATCH }, (_, n) => drawCommand(2 * (first + n) + 1, prefix));
+  const commands = drawn.filter((words) => !isOverflowOfRedis(words));
+  if (!prefix.startsWith('{')) return commands;
+  const [before, within, after] = [commands.slice(0, 8), commands.slice(8, 12), commands.slice(12)];
+  return [...before, ['MULTI'], ...within, ['EXEC'], ...after];
+}
+
+/** All replies, one character for each byte; undefined if the machine is too busy for them. */
+async function repliesTo(
+  commands: readonly (readonly string[])[],
+  socket: RawSocket,
+): Promise<string | undefined> {
+  const sent = [...commands, ['ECHO', END]].map((words) => {
+    return encodeCommand(words.map((word) => Buffer.from(word, 'latin1')));
+  });
+  socket.send(Buffer.concat(sent));
+  const lines: string[] = [];
+  for (let line = await socket.line(); line !== END; line = await socket.line()) {
+    if (line.startsWith('-TRYAGAIN')) return undefined;
+    lines.push(line.replace(HINT, ''));
+  }
+  return `${lines.join('\r\n')}\r\n`;
+}
+
+/**
+ * Redis takes a number far below the range of a field for one above it, because an integer of 64
+ * bits overflows in its check: `OVERFLOW SAT SET i8 0 -9223372036854775807` stores 127.
+ */
+function isOverflowOfRedis(words: readonly string[]): boolean {
+  return words[0] === 'BITFIELD' && words.includes('-9223372036854775807');
+}
+
+function differenceIn(
+  commands: readonly (readonly string[])[],
+  [ours, theirs]: readonly [string, string],
+): string | undefined {
+  if (ours === theirs) return undefined;
+  let same = 0;
+  while (ours[same] === theirs[same]) same++;
+  let answered = 0;
+  const parser = new ReplyParser(() => {
+    answered += 1;
+  });
+  parser.push(Buffer.from(ours.slice(0, same), 'latin1'));
+  const from = ours.lastIndexOf('\n', same - 1) + 1;
+  const [our, their] = [ours, theirs].map((all) => JSON.stringify(all.slice(from, from + 200)));
+  const before = commands.slice(Math.max(0, answered - 5), answered);
+  const asked = JSON.stringify(commands[answered]);
+  return `${asked}: ${our}, Redis ${their}, after ${JSON.stringify(before)}`;
+}
+
+function report(t: TestContext, outcomes: readonly Outcome[]): void {
+  const compared = outcomes.reduce((sum, outcome) => sum + outcome.compared, 0);
+  t.diagnostic(`${compared} commands compared`);
+  ok(compared > 0);
+  deepEqual(
+    outcomes.flatMap(({ difference }) => difference ?? []),
+    [],
+  );
+}

@@ -1,0 +1,22 @@
+// The background thread of a real node frees expired values while another node is down, so that no
+// purge round can. dead-data.release.test.ts does the same at full size.
+
+import { equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import { startCluster } from '../support/cluster-fixture.ts';
+import { untilShrunk, writeDeadData } from '../support/dead-data.ts';
+import { PATIENT } from '../support/load.ts';
+
+const TOTAL_BYTES = 20_000_000;
+
+test('expired values leave the disks while a node is down', async (t) => {
+  // The memtables hold all values, so that no write waits for a flush on a busy machine.
+  const cluster = await startCluster({ nodes: 3, flags: ['--memory', '192mb'], owner: t });
+  await cluster.kill(2);
+  const redis = await cluster.connect(0, PATIENT);
+  t.after(() => redis.close());
+  equal(await redis.send('SET', 'lasting', 'value'), 'OK');
+  await writeDeadData(cluster, { totalBytes: TOTAL_BYTES, valueBytes: 50_000, ttlSeconds: 1 });
+  await untilShrunk(cluster.nodes.slice(0, 2), { bytesMax: TOTAL_BYTES / 4, msMax: 90_000 });
+  equal(String(await redis.send('GET', 'lasting')), 'value');
+});

@@ -1,0 +1,173 @@
+// A node fills its disk under the load of real clients. It stops taking writes before the disk is
+// full and says why, still answers reads and takes deletes, starts without a free byte, and takes
+// writes again when there is space. The disk is a small tmpfs, which only root may mount.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { ReplyError } from '../../src/client/reply-parser.ts';
+import type { RespConnection } from '../../src/client/resp-connection.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  runKvorum,
+  startCluster,
+} from '../support/cluster-fixture.ts';
+import { PATIENT } from '../support/load.ts';
+import { metricsOf } from '../support/node-metrics.ts';
+import { fillDisk, smallDisk } from '../support/small-disk.ts';
+import { requires } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+
+const NEEDS = requires('the right to mount a tmpfs');
+const MIB = 1024 * 1024;
+const DISK_MIB = 110;
+const BALLAST_MIB = 60;
+const WRITERS = 4;
+const BATCH = 64;
+const VALUE_BYTES = 4_000;
+
+/** Writes until the node refuses, and remembers what was acknowledged. */
+class Filling {
+  readonly written = new Map<string, string>();
+  readonly errors: string[] = [];
+  #keys = 0;
+
+  /** Writes until the first error, or until there are `keysMax` keys. */
+  async run(redis: RespConnection, keysMax = Number.POSITIVE_INFINITY): Promise<void> {
+    while (this.written.size < keysMax) {
+      const key = `key-${this.#keys++}`;
+      const value = randomBytes(VALUE_BYTES / 2).toString('hex');
+      const reply = await redis.send('SET', key, value);
+      if (reply instanceof ReplyError) {
+        this.errors.push(reply.text);
+        return;
+      }
+      equal(reply, 'OK');
+      this.written.set(key, value);
+    }
+  }
+
+  async missing(redis: RespConnection): Promise<string[]> {
+    const wrong: string[] = [];
+    const keys = [...this.written.keys()];
+    for (let from = 0; from < keys.length; from += BATCH) {
+      const asked = keys.slice(from, from + BATCH).map(async (key) => {
+        const reply = String(await redis.send('GET', key));
+        if (reply !== this.written.get(key)) wrong.push(`${key}: ${reply.slice(0, 100)}`);
+      });
+      await Promise.all(asked);
+    }
+    return wrong;
+  }
+}
+
+async function fillUp(cluster: RunningCluster, filling: Filling): Promise<void> {
+  const connections = Array.from({ length: WRITERS }, () => cluster.connect(0, PATIENT));
+  await Promise.all(
+    connections.map(async (opening) => {
+      const redis = await opening;
+      await filling.run(redis);
+      await redis.close();
+    }),
+  );
+}
+
+async function writesComeBack(redis: RespConnection): Promise<void> {
+  await until('writes come back', async () => (await redis.send('SET', 'again', 'x')) === 'OK');
+}
+
+test('a node fills its disk, reports it, still reads, and takes writes again', NEEDS, async (t) => {
+  const disk = await smallDisk(t, DISK_MIB);
+  const ballast = join(disk, 'ballast');
+  await writeFile(ballast, Buffer.alloc(BALLAST_MIB * MIB));
+  const flags = ['--data', join(disk, 'n1'), '--memory', '6mb', '--disk-reserve', '30mb'];
+  const cluster = await startCluster({ nodes: 1, owner: t, flags });
+  const [node] = cluster.nodes as [RunningNode];
+  const http = ['--url', node.httpUrl];
+  const filling = new Filling();
+  await fillUp(cluster, filling);
+  let redis = await cluster.connect(0, PATIENT);
+
+  await t.test('the error says how full the disk is and what to do', () => {
+    equal(filling.errors.length, WRITERS);
+    for (const text of filling.errors) {
+      const [, free] = / disk. (\d+) MB of 110 MB are free on this node's /.exec(text) ?? [];
+      // The node stopped taking writes although the disk still had space. How much of the reserve
+      // is used between two checks of the space depends on the speed of the machine, so
+      // space-watch.test.ts asserts in simulated time that half of it remains.
+      ok(Number(free) > 0 && Number(free) <= 38, text);
+      match(
+        text,
+        /^MISCONF .* disk, and the last 30 MB are kept for deletes, flushes and compaction: /,
+      );
+      match(
+        text,
+        /\(Delete keys, free space or enlarge the disk: .*when 38 MB are free\.\) \[DISK_FULL\]$/,
+      );
+    }
+    ok(filling.written.size > 3_000, `${filling.written.size} keys`);
+  });
+
+  await t.test('metrics report it', async () => {
+    const metrics = await metricsOf(node);
+    ok(metrics('kvorum_disk_free_bytes') > 0);
+    equal(metrics('kvorum_disk_bytes'), DISK_MIB * MIB);
+    equal(metrics('kvorum_disk_reserved_bytes'), 30 * MIB);
+  });
+
+  await t.test('keys can be deleted', async () => {
+    for (const key of [...filling.written.keys()].slice(0, 20)) {
+      equal(await redis.send('DEL', key), 1);
+      filling.written.delete(key);
+    }
+  });
+
+  await t.test('reads go on: nothing that was acknowledged is missing', async () => {
+    deepEqual(await filling.missing(redis), []);
+  });
+
+  await t.test('status reports it', async () => {
+    // Compaction may have freed space since, so the disk is filled again.
+    await fillUp(cluster, filling);
+    const { stdout } = await runKvorum(['status', ...http]);
+    match(
+      stdout,
+      /\nDisk of n1: \d+ MB of 110 MB free, not .*\n( {2}full: it keeps 30 MB free, .*\n)?/,
+    );
+    const { engine } = JSON.parse((await runKvorum(['status', '--json', ...http])).stdout);
+    equal(engine.diskReservedBytes, 30 * MIB);
+    equal(engine.disk.totalBytes, DISK_MIB * MIB);
+  });
+
+  await t.test('it starts without a free byte, and answers reads', async () => {
+    await cluster.kill(0, 'SIGTERM');
+    const makeRoom = await fillDisk(disk, 0);
+    await cluster.restart(0);
+    redis = await cluster.connect(0, PATIENT);
+    deepEqual(await filling.missing(redis), []);
+    match(((await redis.send('SET', 'no', 'x')) as ReplyError).text, /DISK_FULL/);
+    equal((await fetch(`${node.httpUrl}/readyz`)).status, 503);
+    await makeRoom();
+  });
+
+  await t.test('with free space it takes writes again', NEEDS, async () => {
+    await rm(ballast);
+    await writesComeBack(redis);
+    const wanted = filling.written.size + 1_000;
+    await filling.run(redis, wanted);
+    equal(filling.written.size, wanted);
+  });
+
+  await t.test('nothing is lost, also not by kill -9', async () => {
+    deepEqual(await filling.missing(redis), []);
+    await redis.close();
+    await cluster.kill(0);
+    await cluster.restart(0);
+    const again = await cluster.connect(0, PATIENT);
+    deepEqual(await filling.missing(again), []);
+    await again.close();
+  });
+});

@@ -1,0 +1,36 @@
+// A round of kill-all.ts.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { rm } from 'node:fs/promises';
+import { test } from 'node:test';
+import { timesOf } from '../../src/base/test-repeats.ts';
+import { startCluster } from '../support/cluster-fixture.ts';
+import { killAllRounds } from './kill-all.ts';
+
+const ROUNDS = timesOf(1);
+
+test('all nodes are killed at once under load, and lose nothing', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  let rounds = 0;
+  for await (const figures of killAllRounds(cluster, { rounds: ROUNDS })) {
+    const { round, acknowledged, open, wrong, restartMs } = figures;
+    t.diagnostic(
+      `round ${round}: ${acknowledged} acknowledged, ${open} open, ready in ${restartMs | 0} ms`,
+    );
+    deepEqual(wrong, []);
+    ok(acknowledged > 0);
+    rounds += 1;
+  }
+  equal(rounds, ROUNDS);
+
+  await t.test('a canary: nodes that lose their disks meanwhile are noticed', async () => {
+    const sabotage = async () => {
+      for (const { directory } of cluster.nodes) await rm(directory, { recursive: true });
+    };
+    let wrong = 0;
+    for await (const figures of killAllRounds(cluster, { rounds: 1, sabotage })) {
+      wrong += figures.wrong.length;
+    }
+    ok(wrong > 0);
+  });
+});

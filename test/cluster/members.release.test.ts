@@ -1,0 +1,96 @@
+// A cluster grows from three nodes to five and shrinks to three again, while Redis clients write
+// and read, and nodes are killed at the worst moments: one that has just joined, one that decides
+// about the topology, and one that gives up its slots. No acknowledged write is lost, and clients
+// get errors only for what was in flight on a killed node.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { TopologyReport } from '../../src/node/store.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  runKvorum,
+  startCluster,
+} from '../support/cluster-fixture.ts';
+import { Ledger } from '../support/ledger.ts';
+import { type Complaint, Load, mistakesThrough } from '../support/load.ts';
+import { until } from '../support/until.ts';
+
+/** Nobody kills them. */
+const SPARED = [0, 2];
+const VOTER = 1;
+/** Writers with sixteen commands each. */
+const IN_FLIGHT_MAX = 64;
+
+test('three nodes become five and three again under load, and some are killed', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t, flags: ['--memory', '32mb'] });
+  const ledger = new Ledger();
+  const load = new Load({ cluster, ledger, writers: [[0], [2]], readers: SPARED });
+  await load.more(500);
+
+  await t.test('a node joins, is killed while it gets its slots, and goes on', async () => {
+    await cluster.join(0);
+    await until('slots move', async () => (await topologyOf(cluster)).moves !== undefined);
+    await cluster.kill(3);
+    await cluster.restart(3);
+    await cluster.join(2);
+  });
+
+  await t.test('a voter is killed, and the slots arrive', async () => {
+    ok((await topologyOf(cluster)).voters.includes('n2'));
+    await cluster.kill(VOTER);
+    await cluster.restart(VOTER);
+    await settled(cluster, 'n1', 'n2', 'n3', 'n4', 'n5');
+  });
+
+  await t.test('nodes leave, and one is killed while it gives up its slots', async () => {
+    const leave = (name: string) => {
+      const url = (cluster.nodes[0] as RunningNode).httpUrl;
+      return runKvorum(['leave', name, '--wait', '--url', url]);
+    };
+    const leaving = [leave('n4'), leave('n5')];
+    await until('slots move', async () => (await topologyOf(cluster)).moves !== undefined);
+    await cluster.kill(3);
+    await cluster.restart(3);
+    for (const { code, stdout, stderr } of await Promise.all(leaving)) {
+      equal(code, 0, stderr);
+      ok(stdout.includes('has left, and may stop'), stdout);
+    }
+    await settled(cluster, 'n1', 'n2', 'n3');
+    for (const index of [3, 4]) await cluster.kill(index, 'SIGTERM');
+  });
+
+  await load.more(500);
+  await load.stop();
+  await t.test('clients got errors only for what was in flight', () => {
+    // A DEL is forwarded to the first primary of its key, which may have been killed. A SET may
+    // have to replace a write that only the killed node told of.
+    const isInFlight = ({ text }: Complaint) => text.startsWith('ERR indeterminate: ');
+    const inFlight = load.complaints.filter(isInFlight);
+    deepEqual(
+      load.complaints.filter((each) => !isInFlight(each)),
+      [],
+    );
+    ok(inFlight.length <= IN_FLIGHT_MAX, `${inFlight.length} writes`);
+    deepEqual(load.wrongReads, []);
+    t.diagnostic(`${JSON.stringify(ledger.counts)}, ${load.reads} reads`);
+  });
+
+  await t.test('every acknowledged write is there', async () => {
+    for (const index of [0, 1, 2]) deepEqual(await mistakesThrough(cluster, index, ledger), []);
+  });
+});
+
+async function topologyOf({ nodes }: RunningCluster): Promise<TopologyReport> {
+  const response = await fetch(`${(nodes[0] as RunningNode).httpUrl}/v1/topology`);
+  return (await response.json()) as TopologyReport;
+}
+
+/** Waits until these nodes have all the slots, and nothing moves. */
+async function settled(cluster: RunningCluster, ...names: string[]): Promise<void> {
+  await until(`the slots rest on ${names}`, async () => {
+    const { members, moves } = await topologyOf(cluster);
+    const owning = members.filter(({ slots }) => slots > 0).map(({ name }) => name);
+    return moves === undefined && owning.sort().join() === names.join();
+  });
+}

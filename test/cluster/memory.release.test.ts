@@ -1,0 +1,74 @@
+// `--memory` predicts the process: the peak of resident memory stays within the setting plus the
+// stated constant, under ordinary loads and faults, with a small and a large setting.
+
+import { rm } from 'node:fs/promises';
+import { test } from 'node:test';
+import { QUEUED_BYTES_MAX } from '../../src/host/outgoing-connection.ts';
+import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
+import { hintsOn } from '../support/hints.ts';
+import {
+  checkPeaks,
+  connectionBytesOf,
+  MIB,
+  runLoad,
+  writeAndRead,
+} from '../support/memory-load.ts';
+import { metricsOf } from '../support/node-metrics.ts';
+import { requires } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+
+const SLOW = { everyMs: 1_000, msMax: 900_000 };
+const SMALL_KEYS = { keys: 1_000_000, valueBytes: 100, connections: 50, depth: 16 };
+const LARGER_VALUES = [
+  { keys: 100_000, valueBytes: 1_000, connections: 8, depth: 1_000 },
+  { keys: 20_000, valueBytes: 10_000, connections: 50, depth: 8 },
+  { keys: 2_000, valueBytes: 100_000, connections: 32, depth: 16 },
+  { keys: 300, valueBytes: 1_000_000, connections: 8, depth: 16 },
+];
+
+function expireAndDelete(node: RunningNode): Promise<void> {
+  const commandAt = (index: number) =>
+    index % 2 === 0
+      ? ['SET', `session:${index}`, 'x'.repeat(100), 'EX', '1']
+      : ['DEL', `100:${index}`];
+  return runLoad(node, { count: 400_000, connections: 50, depth: 16, commandAt });
+}
+
+for (const memoryMib of [32, 512]) {
+  test(`--memory ${memoryMib}mb bounds every node`, requires('linux'), async (t) => {
+    const flags = ['--memory', `${memoryMib}mb`];
+    const cluster = await startCluster({ nodes: 3, flags, owner: t });
+    const [first, second, third] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
+    // The peak never falls, so an allowance stays for all later checks.
+    let allowedBytes = memoryMib * MIB;
+    const check = (after: string) =>
+      t.diagnostic(`${after}: ${checkPeaks(cluster.nodes, allowedBytes)}`);
+
+    await writeAndRead(first, SMALL_KEYS, 500_000);
+    check('small keys');
+    await expireAndDelete(second);
+    check('expiries and deletes');
+    for (const set of LARGER_VALUES) {
+      await writeAndRead(first, set, 2 * set.keys);
+      allowedBytes = memoryMib * MIB + connectionBytesOf(set);
+      check(`values of ${set.valueBytes} bytes`);
+    }
+
+    process.kill(third.pid as number, 'SIGSTOP');
+    await writeAndRead(first, { keys: 4_000, valueBytes: 50_000, connections: 32, depth: 4 }, 0);
+    allowedBytes += QUEUED_BYTES_MAX;
+    check('a peer that does not read');
+    await cluster.kill(2);
+    await writeAndRead(first, { ...SMALL_KEYS, keys: 200_000, valueBytes: 200 }, 0);
+    await cluster.restart(2);
+    await until('hints are delivered', async () => (await hintsOn(cluster, [0, 1])) === 0, SLOW);
+    check('log replay and hint delivery');
+
+    await cluster.kill(2);
+    await rm(third.directory, { recursive: true });
+    await cluster.restart(2);
+    const isRebuilt = async () => (await metricsOf(third))('kvorum_refilling_slots') === 0;
+    await until('the node is rebuilt', isRebuilt, SLOW);
+    check('rebuild');
+  });
+}

@@ -1,0 +1,40 @@
+// Planned restarts under load, as docs/operations.md has them: each node in turn stops when it may,
+// and starts again. With the clients on their defaults no request may fail.
+
+import { equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import { timesOf } from '../../src/base/test-repeats.ts';
+import { ClientCrowd } from '../support/client-crowd.ts';
+import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { until } from '../support/until.ts';
+
+/** Each node once; KVORUM_FUZZ=7 makes it 21 restarts. */
+const RESTARTS = timesOf(3);
+/** Requests before each restart and after the last, so that every restart meets working clients. */
+const REQUESTS = 1_000;
+
+test('planned restarts fail no request', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const crowd = await ClientCrowd.start(cluster);
+  const moreRequests = () => {
+    const wanted = crowd.requests + REQUESTS;
+    return until(`${REQUESTS} more requests`, () => crowd.requests >= wanted);
+  };
+  try {
+    for (let restart = 0; restart < RESTARTS; restart++) {
+      const index = restart % cluster.nodes.length;
+      const { name } = cluster.nodes[index] as RunningNode;
+      const { httpUrl } = cluster.nodes[(index + 1) % cluster.nodes.length] as RunningNode;
+      await moreRequests();
+      const { code, stderr } = await runKvorum(['safe-to-stop', name, '--wait', '--url', httpUrl]);
+      equal(code, 0, stderr);
+      await cluster.kill(index, 'SIGTERM');
+      await cluster.restart(index);
+      if (crowd.failed > 0) t.diagnostic(`after restart ${restart + 1}: ${crowd.failed} failed`);
+    }
+    await moreRequests();
+  } finally {
+    await crowd.stop();
+  }
+  crowd.check(t, `${RESTARTS} restarts`);
+});

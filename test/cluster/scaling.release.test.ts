@@ -1,0 +1,81 @@
+// `kvorum dev --scale`: under load a node joins, and without load it leaves again. Nodes count as
+// busy from a few hundred requests a second on, since all of them share this machine.
+
+import { equal } from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { hasCode } from '../../src/base/errors.ts';
+import { connect, type Read } from '../../src/client/kvorum-client.ts';
+import type { ScaleReport } from '../../src/node/store.ts';
+import { PROGRAM } from '../support/cluster-fixture.ts';
+import { freePorts } from '../support/free-ports.ts';
+import { until } from '../support/until.ts';
+
+const SETTINGS = `
+scale-requests = 100
+scale-up-after = "3s"
+scale-down-after = "5s"
+`;
+const CHANGE = { everyMs: 500, msMax: 5 * 60_000 };
+const KEYS = 1_000;
+/** Written at the same time, so that a slow machine is busy enough. */
+const TOGETHER = 20;
+
+test('a cluster gets a node when its clients ask for more, and gives it back', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-scale-'));
+  const config = join(directory, 'scale.toml');
+  await writeFile(config, SETTINGS);
+  const port = await freePorts(4);
+  const flags = ['--port', String(port), '--data', join(directory, 'data'), '--config', config];
+  const args = [PROGRAM, 'dev', '--scale', '3..4', ...flags];
+  const dev = spawn(process.execPath, args, { stdio: ['ignore', 'ignore', 'inherit'] });
+  const ended = once(dev, 'close');
+  t.after(async () => {
+    dev.kill('SIGTERM');
+    await ended;
+    await rm(directory, { recursive: true, force: true, maxRetries: 5, retryDelay: 200 });
+  });
+  const scale = async (): Promise<ScaleReport | undefined> => {
+    try {
+      const answer = await fetch(`http://127.0.0.1:${port + 1_000}/v1/scale`);
+      return answer.ok ? ((await answer.json()) as ScaleReport) : undefined;
+    } catch {
+      return undefined; // it does not listen yet
+    }
+  };
+  const areThere = (count: number) => async () => (await scale())?.nodes === count;
+  await until('three nodes', areThere(3), CHANGE);
+
+  const client = await connect({ nodes: [`127.0.0.1:${port}`] });
+  t.after(() => client.close());
+  let isBusy = true;
+  let written = 0;
+  const load = (async () => {
+    for (let i = 0; isBusy; ) {
+      const numbers = Array.from({ length: TOGETHER }, (_, at) => i + at);
+      const entries = numbers.map((each) => [`key ${each}`, `value ${each}`] as const);
+      // On a busy machine a write may miss its time limit. Then it is written again.
+      const isWritten = await client.putMany(entries).catch((error) => {
+        if (!hasCode(error, 'INDETERMINATE')) throw error;
+      });
+      if (!isWritten) continue;
+      i += TOGETHER;
+      written = Math.max(written, i);
+      i %= KEYS;
+    }
+  })();
+  await until('a fourth node', areThere(4), CHANGE);
+  isBusy = false;
+  await load;
+  await until('three nodes again', areThere(3), CHANGE);
+
+  for (let i = 0; i < written; i++) equal(textOf(await client.get(`key ${i}`)), `value ${i}`);
+});
+
+function textOf({ value }: Read): string {
+  return Buffer.from(value ?? []).toString();
+}

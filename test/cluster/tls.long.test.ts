@@ -1,0 +1,229 @@
+// TLS with real nodes: clients of all kinds connect, a cluster is moved over while it is used, and
+// nodes that lack a certificate or the secret are left outside.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { after, type TestContext, test } from 'node:test';
+import { longTest } from '../../src/base/test-repeats.ts';
+import { connect } from '../../src/client/kvorum-client.ts';
+import { type Issued, TestAuthority } from '../../src/host/test-certificates.ts';
+import { CLIENT_KINDS, type ConnectedClient } from '../support/client-kinds.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  runKvorum,
+  startCluster,
+} from '../support/cluster-fixture.ts';
+import { Ledger } from '../support/ledger.ts';
+import { Load, mistakesThrough } from '../support/load.ts';
+import { metricsOf } from '../support/node-metrics.ts';
+import { PYTHON_CLIENT } from '../support/redis-py.ts';
+import { requires, toolPath } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+
+const ALL = [0, 1, 2];
+
+const authority = new TestAuthority();
+after(() => authority.remove());
+const ca = readFileSync(authority.ca);
+const secretFile = join(authority.folder, 'secret');
+writeFileSync(secretFile, `${'s'.repeat(64)}\n`);
+
+function certified({ cert, key }: Issued) {
+  return { KVORUM_TLS_CERT: cert, KVORUM_TLS_KEY: key };
+}
+
+/** The settings of a node, step by step: docs/tls.md#moving-a-running-cluster. */
+const MOVING = {
+  KVORUM_TLS: 'optional',
+  ...certified(authority.issue('node')),
+  KVORUM_CLUSTER_SECRET_FILE: secretFile,
+  KVORUM_INSECURE_NO_AUTH: 'true',
+};
+const MOVED = { ...MOVING, KVORUM_TLS: 'required', KVORUM_INSECURE_NO_AUTH: 'false' };
+
+function useTls(cluster: RunningCluster): void {
+  for (const node of cluster.nodes) node.tls = { ca };
+}
+
+test('clients on a cluster with TLS', async (t) => {
+  const env = { ...certified(authority.issue('node')), KVORUM_TLS_CA: authority.ca };
+  const cluster = await startCluster({ nodes: 3, owner: t, env });
+  useTls(cluster);
+  // iovalkey is a fork of ioredis.
+  const kinds = CLIENT_KINDS.filter(({ name }) => !name.startsWith('iovalkey'));
+  const tests = kinds.map((kind) => {
+    return t.test(kind.name, async () => {
+      const complaints: unknown[] = [];
+      const client = await kind.connect(cluster.nodes, (error) => complaints.push(error));
+      await getsAndSets(client, kind.name).finally(() => client.close());
+      deepEqual(complaints, []);
+    });
+  });
+  tests.push(
+    t.test('the TypeScript client', () => ownClientWorks(cluster)),
+    t.test('the command line', () => commandLineWorks(cluster)),
+    t.test('redis-py, redis-cli and curl', (t) => toolsWork(t, cluster)),
+  );
+  await Promise.all(tests);
+  await t.test('a certificate is renewed under open connections', () => renews(cluster));
+  await t.test('another node joins', async () => {
+    const newcomer = await cluster.join();
+    const status = await runKvorum(['status', '--url', newcomer.httpUrl, '--ca', authority.ca]);
+    match(status.stdout, /4 of 4 nodes up/);
+  });
+});
+
+/** Keys in all parts of the ring, and a value of many TLS records. */
+async function getsAndSets(client: ConnectedClient, name: string): Promise<void> {
+  const keys = Array.from({ length: 32 }, (_, i) => `${name}:${i}`);
+  await Promise.all(keys.map((key) => client.set(key, key)));
+  deepEqual(await Promise.all(keys.map((key) => client.get(key))), keys);
+  deepEqual(new Set(await client.scan(`${name}:*`)), new Set(keys));
+  const big = Buffer.alloc(1024 * 1024, name);
+  await client.set(`${name}:big`, big);
+  ok((await client.getBytes(Buffer.from(`${name}:big`)))?.equals(big));
+}
+
+async function ownClientWorks({ nodes }: RunningCluster): Promise<void> {
+  const urls = nodes.map(({ url }) => url);
+  const kv = await connect({ nodes: urls, tls: { ca } });
+  await kv.putMany(Array.from({ length: 100 }, (_, i) => [`own:${i}`, `${i}`]));
+  equal(String((await kv.get('own:7')).value), '7');
+  await kv.close();
+  const blind = connect({ nodes: urls, timeoutMs: 200 });
+  const error = await blind.then(undefined, (thrown: Error) => thrown);
+  match(String(error), /no authority that is trusted here has signed its certificate/);
+}
+
+async function commandLineWorks({ nodes }: RunningCluster): Promise<void> {
+  const [{ url, httpUrl }] = nodes as [RunningNode];
+  const calls = [
+    { args: ['put', 'cli', 'hello', '--url', url, '--ca', authority.ca], says: /./ },
+    { args: ['get', 'cli', '--url', url, '--ca', authority.ca], says: /^hello/ },
+    { args: ['status', '--url', httpUrl, '--ca', authority.ca], says: /Healthy: 3 of 3/ },
+  ];
+  for (const { args, says } of calls) {
+    const { code, stdout, stderr } = await runKvorum(args);
+    deepEqual([code, stderr], [0, '']);
+    match(stdout, says);
+  }
+  const blind = await runKvorum(['status', '--url', httpUrl]);
+  match(blind.stderr, /no authority that is trusted here .* with --ca/s);
+  const plain = await runKvorum(['status', '--url', httpUrl.replace('https', 'http')]);
+  match(plain.stderr, /This port speaks TLS: use https/);
+}
+
+async function toolsWork(t: TestContext, { nodes }: RunningCluster): Promise<void> {
+  const [{ port, httpUrl }] = nodes as [RunningNode];
+  const ports = nodes.map((node) => String(node.port));
+  const cli = ['--tls', '--cacert', authority.ca, '-c', '-p', String(port)];
+  const tools = [
+    {
+      command: 'redis-py',
+      args: ['-W', 'error', PYTHON_CLIENT, 'Redis', ...ports],
+      says: /content/,
+    },
+    { command: 'redis-py', args: [PYTHON_CLIENT, 'RedisCluster', ...ports], says: /content/ },
+    { command: 'redis-cli', args: [...cli, 'set', 'tool', 'x'], says: /^OK$/m },
+    {
+      command: 'redis-cli',
+      args: ['-p', String(port), 'get', 'tool'],
+      says: /speaks TLS: use redis/,
+    },
+    { command: 'curl', args: ['-sS', '--cacert', authority.ca, `${httpUrl}/readyz`], says: /true/ },
+  ] as const;
+  for (const { command, args, says } of tools) {
+    const name = `${command} ${args.at(-4)}`;
+    await t.test(name, requires(command), async () => {
+      const child = spawn(toolPath(command), args, {
+        env: { ...process.env, TLS_CA: authority.ca },
+      });
+      const said = await Promise.all([text(child.stdout), text(child.stderr)]);
+      match(said.join(''), says);
+    });
+  }
+}
+
+async function renews(cluster: RunningCluster): Promise<void> {
+  const [{ env, httpUrl }] = cluster.nodes as [RunningNode];
+  const open = await cluster.connect(0);
+  const endsMs = async () => {
+    const metrics = await metricsOf(cluster.nodes[0] as RunningNode);
+    return metrics('kvorum_certificate_ends_timestamp_seconds');
+  };
+  const before = await endsMs();
+  const soon = authority.issue('node', { days: 400 });
+  copyFileSync(soon.cert, env.KVORUM_TLS_CERT as string);
+  copyFileSync(soon.key, env.KVORUM_TLS_KEY as string);
+  await until('the new certificate is used', async () => (await endsMs()) > before);
+  const status = await runKvorum(['status', '--url', httpUrl, '--ca', authority.ca]);
+  match(status.stdout, /Healthy: 3 of 3/);
+  equal(await open.send('PING'), 'PONG');
+  await open.close();
+}
+
+longTest('a cluster moves to TLS and a secret, node by node, while it is used', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const ledger = new Ledger();
+  const step = async (env: Readonly<Record<string, string>>) => {
+    for (const index of ALL) {
+      const load = new Load({
+        cluster,
+        ledger,
+        writers: [ALL, [1, 2, 0], [2, 0, 1]],
+        readers: ALL,
+      });
+      await load.more(300);
+      const node = cluster.nodes[index] as RunningNode;
+      const asked = ['--url', node.httpUrl, '--ca', authority.ca, '--timeout', '50s'];
+      equal((await runKvorum(['safe-to-stop', node.name, '--wait', ...asked])).code, 0);
+      await cluster.kill(index, 'SIGTERM');
+      node.env = env;
+      await cluster.restart(index);
+      await load.more(300);
+      await load.stop();
+      const others = ALL.filter((each) => each !== index);
+      const unexplained = load
+        .complaintsOf(...others)
+        .filter(({ text }) => !/indeterm/i.test(text));
+      deepEqual([unexplained, load.wrongReads], [[], []]);
+      for (const node of ALL) deepEqual(await mistakesThrough(cluster, node, ledger), []);
+    }
+  };
+  await step(MOVING);
+  useTls(cluster);
+  await step(MOVED);
+  for (const node of cluster.nodes) {
+    const connected = node.log.split('\n').filter((line) => line.includes('peer-connected'));
+    ok(connected.length >= 2);
+    for (const line of connected) equal(JSON.parse(line).tls, 'TLSv1.3');
+  }
+  await t.test('a node without the secret stays outside, and is named', async () => {
+    await cluster.kill(2, 'SIGTERM');
+    const stranger = cluster.nodes[2] as RunningNode;
+    const { KVORUM_CLUSTER_SECRET_FILE: _, ...others } = MOVED;
+    stranger.env = { ...others, KVORUM_TLS_CA: authority.ca };
+    await cluster.restart(2);
+    const [first] = cluster.nodes as [RunningNode];
+    await until('the stranger is logged', () => first.log.includes('does not prove that it knows'));
+    const line = first.log.split('\n').find((each) => each.includes('does not prove')) as string;
+    equal(JSON.parse(line).sender, `127.0.0.1:${stranger.peerPort}`);
+  });
+});
+
+test('a node does not start with files that it cannot use', async () => {
+  const old = authority.issue('old', { days: -1 });
+  const cases = [
+    [old.cert, old.key, /has expired: CN=old ended on/],
+    [old.cert, MOVED.KVORUM_TLS_KEY, /does not belong to the certificate of CN=old/],
+  ] as const;
+  for (const [cert, key, why] of cases) {
+    const { code, stderr } = await runKvorum(['start', '--tls-cert', cert, '--tls-key', key]);
+    equal(code, 2);
+    match(stderr, why);
+  }
+});

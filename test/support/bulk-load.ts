@@ -1,0 +1,184 @@
+// Writes or verifies any number of keys through several nodes at once, in pipelined batches. Writes
+// that were refused or lost with a connection are repeated, so at the end every key is
+// acknowledged. Nodes that are down are tried again periodically.
+
+import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
+import { BatchConnection, type Command } from './batch-connection.ts';
+import type { BulkKeys } from './bulk-keys.ts';
+
+const BATCH = 128;
+const CONNECTIONS_PER_PORT = 2;
+/** Pause after a refusal and between two attempts to connect. */
+const PAUSE_MS = 100;
+/** Consecutive errors after which a read counts as unanswered. */
+const READ_ATTEMPTS = 20;
+
+export interface Verdict {
+  /** Keys with the right value. */
+  right: number;
+  wrong: number;
+  missing: number;
+  unanswered: number;
+  /** A few keys that were not right. */
+  readonly examples: string[];
+}
+
+export class BulkLoad {
+  readonly #keys: BulkKeys;
+  readonly #ports: readonly number[];
+  /** Next key to be written; from `count` on, keys are written again from the first one. */
+  #next = 0;
+  /** Keys that must be written again. */
+  readonly #again: number[] = [];
+  #underWay = 0;
+  #acknowledged = 0;
+  /** Number of errors by code; BROKEN for connections. */
+  readonly errors: Record<string, number> = {};
+  /** While true, the load continues after the last key with the first one. */
+  isHeldOpen = false;
+  #isStopped = false;
+
+  constructor(keys: BulkKeys, ports: readonly number[]) {
+    this.#keys = keys;
+    this.#ports = ports;
+  }
+
+  get acknowledged(): number {
+    return this.#acknowledged;
+  }
+
+  /** Resolves when every key is acknowledged, or after stop(). */
+  async write(): Promise<void> {
+    const workers = this.#ports.flatMap((port) => Array(CONNECTIONS_PER_PORT).fill(port));
+    await Promise.all(workers.map((port) => this.#writer(port)));
+  }
+
+  /** Without it, write() waits for nodes that do not come back. */
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  get #isDone(): boolean {
+    if (this.#isStopped) return true;
+    const hasMore = this.#next < this.#keys.count || this.isHeldOpen;
+    return !hasMore && this.#again.length === 0 && this.#underWay === 0;
+  }
+
+  #take(): number[] {
+    if (this.#again.length > 0) return this.#again.splice(0, BATCH);
+    const { count } = this.#keys;
+    const end = this.isHeldOpen ? this.#next + BATCH : Math.min(count, this.#next + BATCH);
+    const batch: number[] = [];
+    for (; this.#next < end; this.#next++) batch.push(this.#next % count);
+    return batch;
+  }
+
+  async #writer(port: number): Promise<void> {
+    let connection: BatchConnection | undefined;
+    while (!this.#isDone) {
+      connection ??= await BatchConnection.open(port).catch(() => undefined);
+      const batch = connection === undefined ? [] : this.#take();
+      if (connection === undefined || batch.length === 0) {
+        await pause();
+        continue;
+      }
+      if (!(await this.#writeBatch(connection, batch))) {
+        connection.close();
+        connection = undefined;
+      }
+    }
+    connection?.close();
+  }
+
+  /** Returns whether the connection is still usable. */
+  async #writeBatch(connection: BatchConnection, batch: readonly number[]): Promise<boolean> {
+    const commands = batch.map((n): Command => ['SET', this.#keys.key(n), this.#keys.value(n)]);
+    this.#underWay += 1;
+    try {
+      const replies = await connection.ask(commands);
+      const refused = batch.filter((_, place) => !this.#isDoneBy(replies[place]));
+      this.#again.push(...refused);
+      this.#acknowledged += batch.length - refused.length;
+      if (refused.length > 0) await pause();
+      return true;
+    } catch {
+      this.#note('BROKEN');
+      this.#again.push(...batch);
+      return false;
+    } finally {
+      this.#underWay -= 1;
+    }
+  }
+
+  #isDoneBy(reply: RespValue | undefined): boolean {
+    if (reply === 'OK') return true;
+    this.#note(reply instanceof ReplyError ? reply.word : String(reply));
+    return false;
+  }
+
+  #note(word: string): void {
+    this.errors[word] = (this.errors[word] ?? 0) + 1;
+  }
+}
+
+/** Reads every key through one node. `onTurn` gets the number of keys read so far. */
+export async function verifyThrough(
+  port: number,
+  keys: BulkKeys,
+  onTurn: (done: number) => void = () => undefined,
+): Promise<Verdict> {
+  const verdict: Verdict = { right: 0, wrong: 0, missing: 0, unanswered: 0, examples: [] };
+  let next = 0;
+  const reader = async () => {
+    const connection = await BatchConnection.open(port);
+    while (next < keys.count) {
+      const from = next;
+      next = Math.min(keys.count, next + BATCH);
+      const batch = Array.from({ length: next - from }, (_, place) => from + place);
+      await verifyBatch(connection, keys, batch, verdict);
+      onTurn(next);
+    }
+    connection.close();
+  };
+  await Promise.all(Array.from({ length: CONNECTIONS_PER_PORT }, reader));
+  return verdict;
+}
+
+async function verifyBatch(
+  connection: BatchConnection,
+  keys: BulkKeys,
+  batch: readonly number[],
+  verdict: Verdict,
+): Promise<void> {
+  let asked = batch;
+  for (let attempt = 1; asked.length > 0; attempt++) {
+    const replies = await connection.ask(asked.map((n): Command => ['GET', keys.key(n)]));
+    const isLast = attempt === READ_ATTEMPTS;
+    asked = asked.filter((n, place) => !judge(n, replies[place], keys, verdict, isLast));
+    if (asked.length > 0) await pause();
+  }
+}
+
+/** Returns whether the reply decides about key n; otherwise it is read again. */
+function judge(
+  n: number,
+  reply: RespValue | undefined,
+  keys: BulkKeys,
+  verdict: Verdict,
+  isLast: boolean,
+): boolean {
+  if (Buffer.isBuffer(reply) && keys.isRight(n, reply)) {
+    verdict.right += 1;
+    return true;
+  }
+  if (reply instanceof ReplyError && !isLast) return false;
+  const kind = Buffer.isBuffer(reply) ? 'wrong' : reply === null ? 'missing' : 'unanswered';
+  verdict[kind] += 1;
+  const what = reply instanceof ReplyError ? reply.text : kind;
+  if (verdict.examples.length < 10) verdict.examples.push(`${keys.key(n)}: ${what}`);
+  return true;
+}
+
+function pause(): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+}

@@ -1,0 +1,169 @@
+// All kinds of clients with their default settings, which set and get keys while a test changes the
+// cluster under them. No request may fail.
+
+import { deepEqual } from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { text } from 'node:stream/consumers';
+import type { TestContext } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
+import { Cluster } from 'ioredis';
+import { createClient } from 'redis';
+import { messageOf } from '../../src/base/errors.ts';
+import { connect } from '../../src/client/kvorum-client.ts';
+import { CLIENT_KINDS } from './client-kinds.ts';
+import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
+import { PYTHON_CLIENT } from './redis-py.ts';
+import { isAvailable, toolPath } from './tools.ts';
+
+const LOOPS = 2;
+const KEYS = 500;
+const REST_MS = 10;
+/** redis-py 4.3 cannot connect to a node that it did not know at first, and says this once. */
+const PYTHON_FAULT = 'cannot pickle';
+
+/** A busy machine takes longer for a restart than the ten seconds for which it waits by default. */
+const WAITING = { maintEndpointType: 'none', maintRelaxedCommandTimeout: 60_000 } as const;
+
+/** What a client needs for this. */
+interface Client {
+  readonly name: string;
+  set(key: string, value: string): Promise<unknown>;
+  get(key: string): Promise<string | null>;
+  close(): unknown;
+}
+
+interface Tally {
+  requests: number;
+  readonly failures: string[];
+}
+
+export class ClientCrowd {
+  /** By the name of the client. */
+  readonly #tallies = new Map<string, Tally>();
+  readonly #load = new AbortController();
+  readonly #clients: readonly Client[];
+  readonly #loops: readonly Promise<void>[];
+  readonly #python: ReturnType<typeof startPython> | undefined;
+
+  private constructor(cluster: RunningCluster, clients: readonly Client[]) {
+    const { signal } = this.#load;
+    this.#clients = clients;
+    this.#loops = clients.flatMap((client) => {
+      const tally: Tally = { requests: 0, failures: [] };
+      this.#tallies.set(client.name, tally);
+      const prefixes = Array.from({ length: LOOPS }, (_, loop) => `${client.name}:${loop}:`);
+      return prefixes.map((prefix) => setAndGet(client, { prefix, tally, signal }));
+    });
+    this.#python = isAvailable('redis-py') ? startPython(cluster) : undefined;
+  }
+
+  /** The clients know the nodes that the cluster has now; plain ones the first. */
+  static async start(cluster: RunningCluster): Promise<ClientCrowd> {
+    return new ClientCrowd(cluster, await connectAll(cluster));
+  }
+
+  /** How many requests have failed. */
+  get failed(): number {
+    return [...this.#tallies.values()].reduce((sum, { failures }) => sum + failures.length, 0);
+  }
+
+  get requests(): number {
+    return [...this.#tallies.values()].reduce((sum, { requests }) => sum + requests, 0);
+  }
+
+  /** Ends all requests. To be called once. */
+  async stop(): Promise<void> {
+    this.#load.abort();
+    if (this.#python !== undefined) this.#tallies.set('redis-py cluster', await this.#python.end());
+    await Promise.all(this.#loops);
+    for (const client of this.#clients) client.close();
+  }
+
+  /** Fails if any request has failed. */
+  check(t: TestContext, during: string): void {
+    const tallies = [...this.#tallies];
+    const { requests } = this;
+    const failures = tallies.flatMap(([name, tally]) => tally.failures.map((why) => [name, why]));
+    for (const [name, { failures }] of tallies) {
+      for (const why of new Set(failures)) t.diagnostic(`${name}: ${why}`);
+    }
+    t.diagnostic(`${during}, ${requests} requests, ${failures.length} failed`);
+    deepEqual(failures, []);
+  }
+}
+
+/** Clients that know the cluster, and plain ones that keep what they cannot send at once. */
+async function connectAll({ nodes }: RunningCluster): Promise<Client[]> {
+  const kinds = CLIENT_KINDS.filter(({ name }) => name !== 'node-redis');
+  const known = kinds.map(async (kind): Promise<Client> => {
+    return { ...(await kind.connect(nodes, () => undefined)), name: kind.name };
+  });
+  const others = [kvorumClient(nodes), waitingNodeRedis(nodes[0] as RunningNode)];
+  return Promise.all([...known, ...others, scriptClient(nodes)]);
+}
+
+async function kvorumClient(nodes: readonly RunningNode[]): Promise<Client> {
+  const client = await connect({ nodes: nodes.map(({ address }) => address) });
+  return {
+    name: 'kvorum/client',
+    set: (key, value) => client.put(key, value),
+    get: async (key) => String((await client.get(key)).value),
+    close: () => client.close(),
+  };
+}
+
+/** Writes with scripts, as libraries for locks and rate limits do. */
+function scriptClient(nodes: readonly RunningNode[]): Client {
+  const cluster = new Cluster(nodes.map(({ port }) => ({ host: '127.0.0.1', port })));
+  cluster.on('error', () => undefined);
+  return {
+    name: 'scripts',
+    set: (key, value) => cluster.eval(`return redis.call('SET', KEYS[1], ARGV[1])`, 1, key, value),
+    get: (key) => cluster.get(key),
+    close: () => cluster.disconnect(),
+  };
+}
+
+/** A plain node-redis client with the options of docs/clients.md. */
+async function waitingNodeRedis({ url }: RunningNode): Promise<Client> {
+  const client = createClient({ url, ...WAITING }).on('error', () => undefined);
+  await client.connect();
+  return {
+    name: 'node-redis that waits',
+    set: (key, value) => client.set(key, value),
+    get: (key) => client.get(key),
+    close: () => client.destroy(),
+  };
+}
+
+async function setAndGet(
+  client: Client,
+  { prefix, tally, signal }: { prefix: string; tally: Tally; signal: AbortSignal },
+): Promise<void> {
+  for (let i = 0; !signal.aborted; i++) {
+    const [key, value] = [`${prefix}${i % KEYS}`, String(i)];
+    try {
+      await client.set(key, value);
+      const found = await client.get(key);
+      if (found !== value) tally.failures.push(`${found}, not ${value}`);
+    } catch (error) {
+      tally.failures.push(messageOf(error));
+    }
+    tally.requests += 2;
+    await pause(REST_MS);
+  }
+}
+
+function startPython({ nodes }: RunningCluster) {
+  const ports = nodes.map(({ port }) => String(port));
+  const child = spawn(toolPath('redis-py'), [PYTHON_CLIENT, 'load', ...ports]);
+  child.stderr.resume(); // it logs each lost connection with a stack
+  const said = text(child.stdout);
+  return {
+    async end(): Promise<Tally> {
+      child.stdin.end();
+      const { requests, failures } = JSON.parse(await said) as Tally;
+      return { requests, failures: failures.filter((why) => !why.includes(PYTHON_FAULT)) };
+    },
+  };
+}

@@ -1,0 +1,334 @@
+// Starts clusters of real node processes for tests. Each node runs `kvorum start` on free loopback
+// ports, with its own data directory under one temporary directory.
+//
+//   test('…', async (t) => {
+//     const cluster = await startCluster({ nodes: 3, owner: t });   // ready when it resolves
+//     const redis = await cluster.connect(0);
+//     await cluster.kill(1);                             // SIGKILL by default
+//     await cluster.restart(1);
+//   });                                                  // stops the cluster, even after a failure
+//
+// Only processes that were started here are ended, by their pid. They also end with this process,
+// however it ends: through the IPC channel, or at the latest in its exit handler.
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import type { TestContext } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { type Address, joinAddress } from '../../src/base/ids.ts';
+import { type ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
+import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
+import type { ClusterStatus } from '../../src/node/store.ts';
+import { freePorts } from './free-ports.ts';
+import { until } from './until.ts';
+
+/** `npm test` builds the program first, which halves the time of each start. */
+export const PROGRAM =
+  process.env.TESTED_PROGRAM ?? fileURLToPath(new URL('../../src/cli/kvorum.ts', import.meta.url));
+const READY_MS_MAX = 120_000;
+/** Longer than any request may take, so that the node decides about timeouts, not the client. */
+const REPLY_MS_MAX = 60_000;
+const LOG_LINES_SHOWN = 20;
+
+export interface ClusterOptions extends NodeFlags {
+  readonly nodes: number;
+  /** Network and directory of each node; by default the loopback address of this machine. */
+  readonly sites?: readonly NodeSite[];
+  /** The data center of each node; by default all are in one. */
+  readonly dataCenters?: readonly string[];
+  /** Text that is added to the configuration file, such as keyspaces. */
+  readonly configuration?: string;
+  /** Stops the cluster when this test is over. Without it the caller calls stop(). */
+  readonly owner?: TestContext;
+}
+
+interface NodeFlags {
+  /** The file of the program, for clusters of another release; by default that of this checkout. */
+  readonly program?: string;
+  /** Additional flags of `kvorum start` for every node. */
+  readonly flags?: readonly string[];
+  /** Flags of Node.js for every node, such as `--max-old-space-size=64`. */
+  readonly runtimeFlags?: readonly string[];
+  /** Environment variables of the nodes, in addition to those of this process. */
+  readonly env?: Readonly<Record<string, string>>;
+  /**
+   * Milliseconds until a node that is not ready has failed; by default two minutes, for busy
+   * machines.
+   */
+  readonly readyMsMax?: number;
+}
+
+/**
+ * Where a node runs, if not on this machine's loopback address: see test/support/network-lab.ts.
+ */
+export interface NodeSite {
+  /** Address of the client and HTTP ports. */
+  readonly host: string;
+  /** Address of the peer port. */
+  readonly peerHost: string;
+  /** Command that runs another command there: `ip netns exec …`. */
+  readonly launcher: readonly string[];
+  /** Data directory; by default a temporary one. */
+  readonly directory?: string;
+}
+
+const HERE: NodeSite = { host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [] };
+
+export interface RunningCluster {
+  readonly nodes: readonly RunningNode[];
+  /** Holds the data directories; removed by stop(). */
+  readonly directory: string;
+  /** Resolves when the process has ended. */
+  kill(index: number, signal?: NodeJS.Signals): Promise<void>;
+  /** Starts a node that has ended with its old ports and data. Resolves when it is ready. */
+  restart(index: number): Promise<void>;
+  /**
+   * Starts another node, which joins by asking the node with this index, or the first. It is the
+   * last one from now on. Resolves when it is ready; its slots follow.
+   */
+  join(asked?: number, ...flags: readonly string[]): Promise<RunningNode>;
+  /** Opens a connection to the Redis port of a node. */
+  connect(index: number, options?: ConnectionOptions): Promise<RespConnection>;
+  /** Ends every process and removes the data. */
+  stop(): Promise<void>;
+}
+
+const living = new Set<ChildProcess>();
+process.on('exit', () => {
+  for (const child of living) child.kill('SIGKILL');
+});
+
+export class RunningNode {
+  readonly name: string;
+  readonly port: number;
+  readonly httpPort: number;
+  readonly peerPort: number;
+  readonly directory: string;
+  readonly site: NodeSite;
+  /** What start() runs: a test of upgrades changes it. */
+  program: string;
+  /** Variables for start(): a test that changes settings changes them. */
+  env: Readonly<Record<string, string>>;
+  /** How clients of this fixture connect; undefined: without TLS. */
+  tls: ConnectionOptions['tls'];
+  readonly #flags: readonly string[];
+  readonly #runtimeFlags: readonly string[];
+  readonly #readyMsMax: number;
+  #process: ChildProcess | undefined;
+  /** Whether this fixture ends it. */
+  #isEnding = false;
+  #log = '';
+
+  constructor(name: string, port: number, directory: string, options: NodeFlags, site = HERE) {
+    this.name = name;
+    this.site = site;
+    this.program = options.program ?? PROGRAM;
+    this.port = port;
+    this.httpPort = port + HTTP_OFFSET;
+    this.peerPort = port + PEER_OFFSET;
+    this.directory = site.directory ?? join(directory, name);
+    this.#flags = ['--node-id', name, '--data', this.directory, ...(options.flags ?? [])];
+    this.#runtimeFlags = options.runtimeFlags ?? [];
+    this.env = options.env ?? {};
+    this.#readyMsMax = options.readyMsMax ?? READY_MS_MAX;
+  }
+
+  get pid(): number | undefined {
+    return this.#process?.pid;
+  }
+
+  /** What it logged since its last start. */
+  get log(): string {
+    return this.#log;
+  }
+
+  get httpUrl(): string {
+    return `http${this.tls ? 's' : ''}://${this.site.host}:${this.httpPort}`;
+  }
+
+  get url(): string {
+    return `redis${this.tls ? 's' : ''}://${this.address}`;
+  }
+
+  /** Address for Redis clients. */
+  get address(): Address {
+    return joinAddress(this.site.host, this.port);
+  }
+
+  /** Opens a connection to its Redis port. */
+  connect(how: ConnectionOptions = {}): Promise<RespConnection> {
+    return RespConnection.open(this.address, { tls: this.tls, timeoutMs: REPLY_MS_MAX, ...how });
+  }
+
+  /** Resolves when the process says that it is ready. */
+  async start(): Promise<void> {
+    const program = [process.execPath, ...this.#runtimeFlags, this.program];
+    const start = ['start', ...this.#flags, '--stop-with-parent'];
+    const [command = '', ...args] = [...this.site.launcher, ...program, ...start];
+    const child = spawn(command, args, {
+      env: { ...cleanEnvironment(), ...this.env },
+      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+    });
+    this.#process = child;
+    this.#isEnding = false;
+    this.#log = '';
+    living.add(child);
+    child.once('close', () => living.delete(child));
+    child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
+      this.#log += chunk;
+    });
+    const late = AbortSignal.timeout(this.#readyMsMax);
+    const ready = once(child.stdout as NodeJS.ReadableStream, 'data', { signal: late });
+    const ended = once(child, 'close', { signal: late }).then(([code, signal]) => {
+      throw new Error(`${this.name} ended (${code ?? signal})`);
+    });
+    // The later of the two has no effect.
+    ended.catch(() => undefined);
+    try {
+      await Promise.race([ready, ended]);
+    } catch (cause) {
+      throw new Error(`${this.name} did not get ready; it said last:\n${this.#lastLines}`, {
+        cause,
+      });
+    }
+    child.once('close', (code, signal) => {
+      if (this.#isEnding) return;
+      console.error(`${this.name} has ended by itself (${code ?? signal}):\n${this.#lastLines}`);
+    });
+  }
+
+  get #lastLines(): string {
+    return this.#log.trimEnd().split('\n').slice(-LOG_LINES_SHOWN).join('\n');
+  }
+
+  /** Resolves when this node takes `count` members, with itself, for alive. */
+  async sees(count: number): Promise<void> {
+    await until(`${this.name} sees ${count} nodes`, async () => {
+      const { members } = (await (
+        await fetch(`${this.httpUrl}/v1/status`)
+      ).json()) as ClusterStatus;
+      return members.filter(({ isAlive }) => isAlive).length === count;
+    });
+  }
+
+  async kill(signal: NodeJS.Signals): Promise<void> {
+    const child = this.#process;
+    if (child === undefined || !living.has(child)) return;
+    const closed = once(child, 'close');
+    this.#isEnding = true;
+    child.kill(signal);
+    await closed;
+  }
+}
+
+/** Resolves when every node is ready. */
+export async function startCluster(options: ClusterOptions): Promise<RunningCluster> {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-cluster-'));
+  const first = await freePorts(options.nodes);
+  const config = join(directory, 'kvorum.toml');
+  const exposure = options.sites === undefined ? [] : ['--insecure-no-auth'];
+  const flags = ['--config', config, ...exposure, ...(options.flags ?? [])];
+  const nodes = Array.from({ length: options.nodes }, (_, i) => {
+    const site = options.sites?.[i];
+    return new RunningNode(`n${i + 1}`, first + i, directory, { ...options, flags }, site);
+  });
+  const { configuration = '', dataCenters } = options;
+  const tables = nodes.map((each, index) => memberTable(each, dataCenters?.[index]));
+  await writeFile(config, [...tables, configuration].join('\n'));
+  const node = (index: number) => nodes[index] as RunningNode;
+  const cluster: RunningCluster = {
+    nodes,
+    directory,
+    kill: (index, signal = 'SIGKILL') => node(index).kill(signal),
+    restart: (index) => node(index).start(),
+    async join(asked = 0, ...more) {
+      const port = await freePorts(1);
+      const where = ['--listen', addressOf(port), '--join', node(asked).address];
+      const newcomer = new RunningNode(`n${nodes.length + 1}`, port, directory, {
+        ...options,
+        flags: [...flags, ...where, ...more],
+      });
+      newcomer.tls = node(asked).tls;
+      nodes.push(newcomer);
+      await newcomer.start();
+      return newcomer;
+    },
+    connect: (index, how) => node(index).connect(how),
+    async stop() {
+      await Promise.all(nodes.map((each) => each.kill('SIGKILL')));
+      await rm(directory, { recursive: true, force: true });
+    },
+  };
+  options.owner?.after(() => cluster.stop());
+  try {
+    await Promise.all(nodes.map((each) => each.start()));
+  } catch (error) {
+    await cluster.stop();
+    throw error;
+  }
+  return cluster;
+}
+
+function memberTable(node: RunningNode, dc = 'dc1'): string {
+  const { name, address, httpPort, peerPort, site } = node;
+  const http = joinAddress(site.host, httpPort);
+  const peer = joinAddress(site.peerHost, peerPort);
+  const settings = { name, listen: address, http, peer, dc };
+  const lines = Object.entries(settings).map(([setting, value]) => `${setting} = "${value}"\n`);
+  return `[[members]]\n${lines.join('')}`;
+}
+
+export interface CommandResult {
+  readonly code: number | null;
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
+export interface CommandInput {
+  readonly stdin?: string | Buffer;
+  readonly env?: Readonly<Record<string, string>>;
+  readonly cwd?: string;
+  /** Called whenever the command has written to standard error. */
+  readonly onStderr?: () => void;
+}
+
+/** Runs `kvorum …args` until it ends. After a minute it is killed, and `code` is null. */
+export async function runKvorum(
+  args: readonly string[],
+  { stdin = '', env = {}, cwd, onStderr }: CommandInput = {},
+): Promise<CommandResult> {
+  const child = spawn(process.execPath, [PROGRAM, ...args], {
+    env: { ...cleanEnvironment(), ...env },
+    cwd,
+    timeout: 60_000,
+    killSignal: 'SIGKILL',
+  });
+  living.add(child);
+  child.stdin.on('error', () => undefined); // it may end before it has read everything
+  child.stdin.end(stdin);
+  const closed = once(child, 'close');
+  let stderr = '';
+  child.stderr.setEncoding('utf8').on('data', (chunk: string) => {
+    stderr += chunk;
+    onStderr?.();
+  });
+  const stdout = await text(child.stdout);
+  const [code] = await closed;
+  living.delete(child);
+  return { code, stdout, stderr };
+}
+
+export function addressOf(port: number): Address {
+  return joinAddress('127.0.0.1', port);
+}
+
+/** Removes the user's own settings of Kvorum from the environment. */
+function cleanEnvironment(): NodeJS.ProcessEnv {
+  const isOurs = ([name]: [string, unknown]) => name.startsWith('KVORUM_');
+  const entries = Object.entries(process.env).filter((entry) => !isOurs(entry));
+  return { ...Object.fromEntries(entries), NO_COLOR: '1' };
+}

@@ -1,0 +1,31 @@
+// Installs an earlier release from the history of this repository, so that tests can run its nodes
+// beside those of the checkout.
+
+import { execFile } from 'node:child_process';
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+const COMMAND_MS_MAX = 5 * 60_000;
+/** The nodes run on the Node.js of the tests, so the release needs only its packages. */
+const NPM = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
+
+const run = promisify(execFile);
+
+/** Returns the path of its program, which is removed when the test is over. */
+export async function installRelease(commit: string, owner: TestContext): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-release-'));
+  owner.after(() => rm(directory, { recursive: true, force: true }));
+  const archive = join(directory, 'release.tar');
+  const release = join(directory, 'release');
+  await mkdir(release);
+  const timeout = COMMAND_MS_MAX;
+  await run('git', ['archive', '--output', archive, commit], { cwd: ROOT, timeout });
+  await run('tar', ['-xf', archive, '-C', release], { timeout });
+  await run('npm', NPM, { cwd: release, timeout });
+  return join(release, 'src/cli/kvorum.ts');
+}

@@ -1,0 +1,28 @@
+// Reads the metrics of a running node: `name{label="x"}` → value.
+
+import { text } from 'node:stream/consumers';
+import { openAnswer } from '../../src/admin/http-request.ts';
+import type { RunningNode } from './cluster-fixture.ts';
+
+/** `ifAbsent` is the value of samples that exist only while they are not 0. */
+type Metrics = (sample: string, ifAbsent?: number) => number;
+
+const PATIENCE_MS = 60_000;
+
+export async function metricsOf(node: RunningNode): Promise<Metrics> {
+  const url = new URL('/metrics', node.httpUrl);
+  const ca = node.tls?.ca === undefined ? undefined : Buffer.from(node.tls.ca);
+  const page = await text(await openAnswer({ url, method: 'GET', timeoutMs: PATIENCE_MS, ca }));
+  const lines = page.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
+  const samples = new Map(
+    lines.map((line) => {
+      const space = line.lastIndexOf(' ');
+      return [line.slice(0, space), Number(line.slice(space + 1))] as const;
+    }),
+  );
+  return (sample, ifAbsent) => {
+    const value = samples.get(sample) ?? ifAbsent;
+    if (value === undefined) throw new Error(`${node.name} has no metric ${sample}`);
+    return value;
+  };
+}

@@ -1,0 +1,122 @@
+// Checks the rules of CONTRIBUTING.md that a machine can check, one test per rule. The rules are in
+// test/tidy/, and tidy-canary.test.ts shows that each reports violations.
+
+import { deepEqual, fail } from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { posix } from 'node:path';
+import { test } from 'node:test';
+import { ERROR_CODES } from '../../src/base/errors.ts';
+import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/http/metric-table.ts';
+import * as documents from './document-rules.ts';
+import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
+import { layerFindings, undeclaredPackages } from './layer-rules.ts';
+import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
+import { reachabilityFindings } from './reachability.ts';
+import * as sizes from './size-rules.ts';
+import { skipFindings } from './skip-rules.ts';
+import type { Finding, SourceFile } from './source-file.ts';
+import { isTestMaterial, pathsUnder, ROOT, readSources } from './source-file.ts';
+
+const FOLDERS = [
+  'src',
+  'sim',
+  'bench',
+  'test',
+  'bin',
+  'scripts',
+  'docs',
+  'examples',
+  'deploy',
+  '.ci',
+];
+const TEXT = /\.(ts|js|mjs|json|md|ya?ml|toml|sh|py|html|css)$|^\.ci\//;
+
+const files = readSources(FOLDERS);
+const paths = [...pathsUnder('.', { isDeep: false }), ...FOLDERS.flatMap((f) => pathsUnder(f))];
+const texts = paths.filter((path) => TEXT.test(path)).map((path) => ({ path, text: read(path) }));
+const pages = texts.filter(({ path }) => path.endsWith('.md'));
+
+test('imports go down, and through doors', () => expectNone(layerFindings(files)));
+
+test('every imported package is declared', () => {
+  const { dependencies } = JSON.parse(read('src/package.json'));
+  const { devDependencies } = JSON.parse(read('package.json'));
+  const shipped = files.filter(({ path }) => path.startsWith('src/') && !isTestMaterial(path));
+  expectNone(undeclaredPackages(shipped, new Set(Object.keys(dependencies))));
+  const declared = new Set(Object.keys({ ...dependencies, ...devDependencies }));
+  const isGuest = ({ path }: SourceFile) => path.startsWith('test/libraries/');
+  expectNone(
+    undeclaredPackages(
+      files.filter((file) => !isGuest(file)),
+      declared,
+    ),
+  );
+  const guests = JSON.parse(read('test/libraries/package.json')).dependencies;
+  expectNone(undeclaredPackages(files.filter(isGuest), new Set(Object.keys(guests))));
+});
+
+test('Pure files are pure', () => expectNone(purityFindings(files)));
+
+test('the machine is reached through the host seam', () => expectNone(machineFindings(files)));
+
+test('banned words', () => expectNone(banFindings(files)));
+
+test('only test/support/tools.ts skips tests', () => expectNone(skipFindings(files)));
+
+test('files, lines and folders keep their size', () => expectNone(sizes.sizeFindings(files)));
+
+test('functions keep their size', () => expectNone(sizes.functionFindings(files)));
+
+test('files open with what they are', () => expectNone(sizes.headerFindings(files)));
+
+test('files are named by a noun', () => expectNone(sizes.nameFindings(files)));
+
+test('nothing is left for later', () => expectNone(sizes.laterFindings(files)));
+
+test('no file is dead', () => expectNone(reachabilityFindings(files)));
+
+test('every error code has its page, and every page its code', () => {
+  expectNone(errorPageFindings(ERROR_CODES, read('docs/errors.md')));
+});
+
+test('docs/metrics.md has a line for every metric, and only for them', () => {
+  const histograms = HISTOGRAM_ROWS.map(({ name }) => `${name} histogram`);
+  const shown = [...METRIC_ROWS.map(({ name, type }) => `${name} ${type}`), ...histograms];
+  const lines = read('docs/metrics.md').matchAll(/^\| `(kvorum_\w+)` +\| (\w+)/gm);
+  const described = [...lines].map(([, name, type]) => `${name} ${type}`);
+  const missing = shown.filter((each) => !described.includes(each));
+  const unknown = described.filter((each) => !shown.includes(each));
+  deepEqual({ missing, unknown }, { missing: [], unknown: [] });
+});
+
+test('every error code is used', () => {
+  expectNone(unusedCodeFindings(ERROR_CODES, files));
+});
+
+test('the pages that a newcomer looks for exist', () => {
+  expectNone(documents.missingDocuments(paths));
+});
+
+test('a page has one title', () => expectNone(documents.titleFindings(pages)));
+
+test('links lead somewhere', () => {
+  const folders = paths.flatMap((path) => ancestors(path));
+  expectNone(documents.linkFindings(pages, new Set([...paths, ...folders])));
+});
+
+test('nothing names a place of one machine', () => expectNone(documents.placeFindings(texts)));
+
+function read(path: string): string {
+  return readFileSync(`${ROOT}/${path}`, 'utf8');
+}
+
+function ancestors(path: string): string[] {
+  const parent = posix.dirname(path);
+  return parent === '.' ? [] : [parent, ...ancestors(parent)];
+}
+
+function expectNone(findings: readonly Finding[]): void {
+  if (findings.length === 0) return;
+  const lines = findings.map(({ path, line, rule }) => `  ${path}:${line}: ${rule}`);
+  fail(`${findings.length} findings\n${lines.join('\n')}`);
+}
