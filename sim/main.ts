@@ -1,4 +1,4 @@
-// npm run sim: runs the simulator over many seeds. Prints each violated promise with the command
+// npm run sim: runs the simulator over many seeds. Prints each violated guarantee with the command
 // that replays it, and the situations that no seed has reached.
 //
 //   npm run sim -- --seed 42            one seed; prints its last events when it fails

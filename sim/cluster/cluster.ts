@@ -1,6 +1,6 @@
-// A cluster of real nodes in a simulated world: starts, stops and crashes them, and reads their
-// disks. A saboteur may wrap the host of a node. Canaries use this to break a node without a switch
-// in the product.
+// A cluster of real nodes in a simulated world. `SimCluster` starts, stops and crashes the nodes
+// and reads their disks. A saboteur may wrap a node's host, which lets canaries break a node
+// without a switch in the product.
 
 import { createHash } from 'node:crypto';
 import type { UserRecord } from '../../src/access/user.ts';
@@ -36,27 +36,30 @@ export const KEYSPACES: readonly Keyspace[] = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPA
 
 const CLUSTER_ID = 'c0ffee'.padEnd(32, '0') as ClusterId;
 const REQUEST_MS = 1_000;
-/** So short that slots are purged while clients write to them. */
+/**
+ * Idle time before a slot is purged. It is short enough that slots are purged while clients write
+ * to them.
+ */
 const PURGE_REST_MS = 200;
-/** Shorter than the rest, so that values are stripped before they are purged. */
+/** Shorter than `PURGE_REST_MS`, so that expired values are stripped before they are purged. */
 const EXPIRY_GRACE_MS = 50;
 const ANTI_ENTROPY_MS = 700;
-/** So small that a few hundred writes cause flushes and compactions all the time. */
+/** Storage limits small enough that a few hundred writes cause constant flushes and compactions. */
 export const TINY_STORAGE: EngineOptions = {
   memtableBytesMax: 1_024,
   segmentBytesMax: 4_096,
   blockCacheBytes: 4_096,
   tableBytesTarget: 2_048,
-  // About a third of the values of the clients are as long.
+  // About a third of the clients' values reach this size.
   largeValueBytes: 30,
   verifies: 'all',
   reserve: { kind: 'bytes', bytes: 100 },
   scrubPeriodMs: 2_000,
-  // Long enough for crashes and returning slots to come before the flush.
+  // The delay is long enough for crashes and returning slots to occur before the flush.
   givenUpWaitMs: 1_500,
 };
 
-/** Marks names of machines that only read the copy of a disk and run no node. */
+/** Marks the names of machines that run no node and are used only to read a copy of a disk. */
 export const COPY_MARK = '~';
 
 export type Saboteur = (host: Host, name: string) => Host;
@@ -64,46 +67,49 @@ export type Saboteur = (host: Host, name: string) => Host;
 export interface ClusterOptions {
   readonly saboteur?: Saboteur;
   readonly storage?: EngineOptions;
-  /** Milliseconds between two comparisons of replicas; 700 by default. */
+  /** Interval between anti-entropy rounds in milliseconds; 700 by default. */
   readonly antiEntropyMs?: number;
-  /** How long a slot rests before it is purged; 200 by default. */
+  /** Idle time in milliseconds before a slot is purged; 200 by default. */
   readonly purgeRestMs?: number;
-  /** How long an expired value keeps its bytes; 50 by default. */
+  /** Time in milliseconds for which an expired value keeps its bytes; 50 by default. */
   readonly expiryGraceMs?: number;
   /** Replaces the two default keyspaces. */
   readonly keyspaces?: readonly Keyspace[];
-  /** Keyspaces of single nodes, by name, whose configuration differs from that of the others. */
+  /**
+   * Maps a node name to its keyspaces, for nodes whose configuration differs from the rest of the
+   * cluster.
+   */
   readonly strayKeyspaces?: Readonly<Record<string, readonly Keyspace[]>>;
   /** Data center of each node, in the order of names; by default all nodes are in one. */
   readonly dataCenters?: readonly string[];
   readonly hintLimits?: HintLimits;
-  /** Lets the number of nodes follow the traffic. */
+  /** Enables autoscaling of the number of nodes with the traffic. */
   readonly scaling?: ScalingOptions;
   readonly relieveAfterMs?: number;
-  /** Where nodes are that know better than the topology, by name. */
+  /** Maps a node name to addresses that override the addresses in the topology. */
   readonly addresses?: Readonly<Record<string, Addresses>>;
-  /** Called for each node that has started, before anybody can ask it. */
+  /** Called for each node after it has started and before it receives any client request. */
   readonly onStart?: (node: Node, name: string, host: Host) => Promise<void>;
-  /** Called with the users that the cluster has decided, whenever a node learns of them. */
+  /** Called whenever a node learns the list of users that the cluster has decided. */
   readonly onUsers?: (users: readonly UserRecord[], name: string) => void;
   /** Called for each node that stops or crashes. */
   readonly onEnd?: (node: Node, name: string) => void;
 }
 
 export class SimCluster {
-  /** The members that take part, up or down. */
+  /** Names of the current members, whether up or down. */
   readonly names: string[];
   readonly chronicle: Chronicle;
   readonly #world: SimWorld;
   readonly #topology: PlacedTopology;
-  /** All members that there ever were. */
+  /** Names of all current and former members. */
   readonly #everybody: Set<string>;
   readonly #saboteur: Saboteur;
   readonly #storage: EngineOptions;
   readonly #antiEntropyMs: number;
   readonly #options: ClusterOptions;
   readonly #nodes = new Map<string, Node>();
-  /** The topologies by which the nodes that joined later begin, by name. */
+  /** Maps the name of each node that joined later to its initial topology. */
   readonly #joined = new Map<string, PlacedTopology>();
   #copies = 0;
 
@@ -122,7 +128,7 @@ export class SimCluster {
     this.chronicle = new Chronicle(this.#topology);
   }
 
-  /** Records which topologies the nodes that are up have taken. */
+  /** Records the topology that each running node has currently adopted. */
   look(): void {
     for (const [name, { topology }] of this.#nodes) {
       this.chronicle.note(name, topology, this.#world.nowMs);
@@ -130,30 +136,36 @@ export class SimCluster {
     for (const { name } of this.chronicle.latest.members) this.#everybody.add(name);
   }
 
-  /** The latest that any node has taken. */
+  /** The latest topology that any node has adopted. */
   get topology(): PlacedTopology {
     this.look();
     return this.chronicle.latest;
   }
 
-  /** Names of the nodes that must get the writes of `keyspace/key`: its primaries at rest. */
+  /**
+   * Returns the names of the nodes that must receive the writes of `keyspace/key`. For a stable
+   * slot these are its primaries.
+   */
   holders(name: string): string[] {
     return holdersIn(this.topology, name);
   }
 
-  /** The lists of nodes of which a quorum may be read: one, except while the slot moves. */
+  /**
+   * Returns the replica sets from which a read quorum may come. There is only one set unless the
+   * slot is migrating.
+   */
   readers(name: string): string[][] {
     return readersIn(this.topology, name);
   }
 
-  /** Whether the node has a copy from which anybody reads, of any slot. */
+  /** Whether the node serves reads for at least one slot. */
   isRead(name: string): boolean {
     const { members, slotCounts, layouts } = this.topology;
     const index = members.findIndex((each) => each.name === name);
     return layouts.length === 1 || (slotCounts[index] ?? 0) > 0;
   }
 
-  /** Whether all these nodes are primaries of some slot together. */
+  /** Whether there is a slot of which all the named nodes are primaries. */
   shareSlots(...names: readonly string[]): boolean {
     const { members, layouts } = this.topology;
     const places = names.map((name) => members.findIndex((each) => each.name === name));
@@ -170,7 +182,7 @@ export class SimCluster {
     return this.everybody().find((name) => nodeId(name) === id) as string;
   }
 
-  /** Those that have left or are lost too. */
+  /** Returns the names of all members, including members that have left or are lost. */
   everybody(): string[] {
     return [...this.#everybody];
   }
@@ -185,7 +197,7 @@ export class SimCluster {
     return this.everybody().find((name) => numberOf(nodeId(name)) === number) as string;
   }
 
-  /** The running node of that name; undefined while it is down or starting. */
+  /** Returns the running node with this name, or undefined while it is down or starting. */
   node(name: string): Node | undefined {
     return this.#nodes.get(name);
   }
@@ -195,7 +207,7 @@ export class SimCluster {
     return this.names.flatMap((name) => this.#nodes.get(name) ?? []);
   }
 
-  /** Has a node that is up see to it that the cluster decides the change. */
+  /** Proposes a topology change through a running node and returns the outcome. */
   async change(
     change: (topology: AgreedTopology) => AgreedTopology,
     asked = this.running()[0],
@@ -205,8 +217,8 @@ export class SimCluster {
   }
 
   /**
-   * Adds a member by asking a node that is up, and starts it. It may take the place of another one,
-   * which leaves.
+   * Adds a member through a running node and starts it. The new member may replace an existing
+   * member, which then leaves.
    */
   async join(
     name: string,
@@ -221,7 +233,8 @@ export class SimCluster {
         ? joined(known, newcomer)
         : replaced(known, newcomer, { id: old.id, to: 'leaving' });
     }, asked);
-    // An earlier request for the same member may be decided too, and may have started it.
+    // An earlier join request for the same member may also have been decided and may have started
+    // the node already.
     if (outcome.kind !== 'decided' || this.#world.node(name).isUp) return false;
     const { configured: keyspaces } = this.#topology;
     this.#joined.set(name, new PlacedTopology({ ...outcome.topology, keyspaces }));
@@ -229,15 +242,15 @@ export class SimCluster {
     return await this.start(name);
   }
 
-  /** From here on the member takes no part: it has left, or is lost. Its machine goes on. */
+  /** Removes a member that has left or is lost from the run. Its machine keeps running. */
   dismiss(name: string): void {
     this.#end(name);
     this.names.splice(this.names.indexOf(name), 1);
   }
 
   /**
-   * Boots the machine and starts its node. Returns whether the node started: it may refuse its
-   * disk.
+   * Boots the machine and starts its node. Returns whether the node started, because a node may
+   * reject its disk.
    */
   async start(name: string): Promise<boolean> {
     const machine = this.#world.node(name);
@@ -307,7 +320,7 @@ export class SimCluster {
     }
   }
 
-  /** Removes the node from those that clients can ask. */
+  /** Removes the node from the set of nodes that clients can reach, and returns it. */
   #end(name: string): Node | undefined {
     const node = this.#nodes.get(name);
     this.#nodes.delete(name);
@@ -315,7 +328,7 @@ export class SimCluster {
     return node;
   }
 
-  /** Whether the node, which is up, would send requests to the other. */
+  /** Whether the running node `name` considers `other` reachable and would send requests to it. */
   wouldAsk(name: string, other: string): boolean {
     const state = this.#nodes.get(name)?.metrics().health.get(other)?.state;
     return state === 'alive' || state === 'suspect';

@@ -1,5 +1,5 @@
-// A cluster in several data centers with slow links between them. Tests count what crosses the
-// links, and take a data center away.
+// A cluster that spans several data centers with slow links between them. Tests use it to count the
+// requests that cross the links and to take a data center down.
 
 import { ByteReader } from '../../src/base/bytes.ts';
 import type { Node } from '../../src/node/node.ts';
@@ -13,20 +13,22 @@ import { type ClusterOptions, LATEST, SimCluster } from './cluster.ts';
 
 export interface PlacesOptions {
   /**
-   * Number of nodes in each data center, whose names are `n1`, `n2` … in that order. Default: two
-   * data centers with three nodes each.
+   * Maps each data center to its number of nodes. The nodes are named `n1`, `n2` … in that order.
+   * Default: two data centers with three nodes each.
    */
   readonly sites?: Readonly<Record<string, number>>;
-  /** Differences from a keyspace with a copy on every node and local quorums. */
+  /** Overrides for the default keyspace, which has a replica on every node and local quorums. */
   readonly keyspace?: Partial<Keyspace>;
   readonly antiEntropyMs?: number;
   readonly hintLimits?: HintLimits;
   readonly storage?: ClusterOptions['storage'];
 }
 
-/** Longer than any run, so that no background comparison crosses a link. */
+/**
+ * An anti-entropy interval longer than any run, so that no background comparison crosses a link.
+ */
 export const NEVER_MS = 3_600_000;
-/** Delay of a link in one direction. */
+/** One-way delay of a link between data centers. */
 export const LINK_MS = 4;
 const LOCAL = { ...DEFAULT_KEYSPACE, r: 'local-quorum', w: 'local-quorum' } as const;
 
@@ -58,7 +60,7 @@ export class SimPlaces {
     this.world.network.onFrame = (from, to, frame) => this.#count(from, to, frame);
   }
 
-  /** The nodes of a data center. */
+  /** Returns the names of the nodes in a data center. */
   in(site: string): string[] {
     return this.cluster.names.filter((name) => this.#siteOf.get(name) === site);
   }
@@ -77,7 +79,7 @@ export class SimPlaces {
     }
     await this.world.settle(Promise.all(names.map((name) => this.cluster.start(name))));
     await this.seeEachOther();
-    // Until the nodes have measured how long answers over the links take.
+    // Wait until the nodes have measured the round-trip times of the links.
     await this.world.runFor(3_000);
     this.crossings.clear();
   }
@@ -106,7 +108,7 @@ export class SimPlaces {
     return read.kind === 'found' ? String(read.values[0]?.value) : undefined;
   }
 
-  /** Crashes or isolates these nodes, and waits until the others notice. */
+  /** Crashes or isolates these nodes, and waits until the remaining nodes detect it. */
   async cutOff(names: readonly string[], how: 'crash' | 'cut'): Promise<void> {
     const others = this.cluster.names.filter((name) => !names.includes(name));
     if (how === 'cut') this.world.network.partition(names, others);
@@ -150,7 +152,7 @@ export class SimPlaces {
   }
 }
 
-/** Kinds of the requests in a frame. */
+/** Returns the kinds of the requests in a frame. */
 export function kindsIn(frame: Buffer): string[] {
   const r = new ByteReader(Buffer.from(frame));
   readHeader(r);

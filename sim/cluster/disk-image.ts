@@ -1,5 +1,5 @@
-// Reads the disk of one node as the node itself would after a start: through the storage engine,
-// with the purge watermarks that stand for absent keys.
+// Reads a node's disk as the node would after a start: through the storage engine, with purge
+// watermarks representing absent keys.
 
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../src/base/ids.ts';
 import { SLOT_COUNT } from '../../src/base/ids.ts';
@@ -23,34 +23,40 @@ import { decodeTopology } from '../../src/topology/topology-codec.ts';
 /** The contents of a disk. Keys are named `keyspace/key`. */
 export interface DiskContents {
   readonly objects: ReadonlyMap<string, StoredObject>;
-  /** What the purge watermark says of an absent key. */
+  /** Returns the object that the purge watermark implies for an absent key. */
   readonly absent: (name: string) => StoredObject;
-  /** By `keyspace/slot`: how many live keys the engine counts there; no entry for 0. */
+  /** Maps `keyspace/slot` to the engine's count of live keys. Empty slots have no entry. */
   readonly counts: ReadonlyMap<string, number>;
   /** Keys for which this disk has hints. */
   readonly hinted: ReadonlySet<string>;
 }
 
 export interface DiskImage extends DiskContents {
-  /** By which the node would go on after a start. */
+  /** The topology that the node would use after a start. */
   readonly topology: PlacedTopology;
-  /** By which decrees name this disk as a voter; undefined if it never had a vote, or lost it. */
+  /**
+   * The acceptor disk id that identifies this disk as a voter; undefined if the disk never had
+   * voter state or lost it.
+   */
   readonly birth: number | undefined;
-  /** The latest topology that it has accepted as a voter, decided or not. */
+  /** The latest topology that the node has accepted as a voter, whether or not it was decided. */
   readonly accepted: AgreedTopology | undefined;
-  /** Whether a flush of the keyspace has removed the write here, also in a slot of other nodes. */
+  /**
+   * Whether a keyspace flush has removed the write on this disk. Also works for slots that belong
+   * to other nodes.
+   */
   readonly hasFlushed: (keyspace: KeyspaceNumber, dot: Dot) => boolean;
 }
 
 export interface DiskOwner {
   readonly clusterId: ClusterId;
   readonly nodeId: NodeId;
-  /** The topology that the directory has recorded; without a record the one to begin with. */
+  /** Returns the topology stored in the directory, or the initial topology if none is stored. */
   readonly topologyOf: (encoded: Buffer | undefined) => PlacedTopology;
   readonly storage: EngineOptions;
 }
 
-/** Rejects as openEngine() and Engine.scan() do. */
+/** Reads the contents of a disk. Rejects with the errors of `openEngine()` and `Engine.scan()`. */
 export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage> {
   const { storage, nodeId: self } = owner;
   const engine = await openEngine(host, owner, storage);
@@ -96,7 +102,10 @@ async function readObjects(
   }
 }
 
-/** The object of a key; of an absent key what its purge watermark says. */
+/**
+ * Returns the stored object of a key or, for an absent key, the object that its purge watermark
+ * implies.
+ */
 export function objectOn({ objects, absent }: DiskContents, name: string): StoredObject {
   return objects.get(name) ?? absent(name);
 }
@@ -106,7 +115,10 @@ export function knows(image: DiskContents, name: string, dot: Dot): boolean {
   return covers(objectOn(image, name).context, dot);
 }
 
-/** `keyspace/key`. The keys of intents contain any bytes. */
+/**
+ * Returns the name `keyspace/key`. The key is decoded as Latin-1 because intent keys may contain
+ * arbitrary bytes.
+ */
 function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
   return `${keyspace}/${key.toString('latin1')}`;
 }

@@ -1,5 +1,5 @@
-// A node that a test plays. It takes the place of a member that is down, and sends what frames the
-// test likes: some that are damaged, or that the network has kept for long.
+// A fake node that a test controls. It replaces a member that is down and sends arbitrary frames,
+// such as corrupt frames or frames that the network has delayed for a long time.
 
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import type { Address, ClusterId } from '../../src/base/ids.ts';
@@ -21,7 +21,7 @@ import type { SimCluster } from './cluster.ts';
 
 export class PlayedNode {
   readonly number: number;
-  /** Those that have arrived. */
+  /** The replies that the fake node has received. */
   readonly replies: Reply[] = [];
   /** The format number of the frame of each reply. */
   readonly formats: number[] = [];

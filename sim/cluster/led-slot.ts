@@ -1,4 +1,4 @@
-// Three nodes with a linearizable keyspace, and a slot of it whose leader is known.
+// Test fixture: three nodes with a linearizable keyspace, and one slot whose leader is known.
 
 import { ok } from 'node:assert/strict';
 import type { NodeId } from '../../src/base/ids.ts';
@@ -9,7 +9,7 @@ import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type ClusterOptions, SimCluster } from './cluster.ts';
 
-/** Keys that begin with it are in the same slot. */
+/** A key that is also a hash tag: all keys with this prefix are in the same slot. */
 export const KEY = Buffer.from('{slot}');
 
 export async function started(options: ClusterOptions = {}) {
@@ -28,7 +28,9 @@ export function put(key: Buffer, text: string): WriteRequest {
   return { keyspace: LINEAR.number, key, change };
 }
 
-/** What the node says of the key: its value, or the kind of another outcome. */
+/**
+ * Reads the key through the node. Returns its value or, if there is none, the kind of the outcome.
+ */
 export async function textOf(node: Node, key: Buffer = KEY): Promise<string> {
   const found = await node.get({ keyspace: LINEAR.number, key });
   return found.kind === 'found' ? String(found.values[0]?.value) : found.kind;
@@ -43,10 +45,10 @@ export async function leaderFor({ cluster, node, world }: Setting, asked: string
   return cluster.nameOf(read.receipt.nodes[0] as NodeId);
 }
 
-/** The name of the node that leads the slot of KEY, and those of the others. */
+/** Returns the names of the leader of `KEY`'s slot and of the two other nodes. */
 export async function rolesIn(setting: Setting) {
   const { cluster, node, world } = setting;
-  // Each of them gets to know the clock of the leader, too.
+  // Writing through every node also lets each node learn the leader's clock.
   for (const name of cluster.names) await world.settle(node(name).write(put(KEY, 'first')));
   const leader = await leaderFor(setting, 'n1');
   const [next, last] = cluster.names.filter((name) => name !== leader) as [string, string];

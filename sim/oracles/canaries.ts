@@ -1,6 +1,6 @@
-// Clusters that are broken on purpose. The oracle that each is meant for must catch it; otherwise
-// that oracle proves nothing. The product has no switch for this: a saboteur wraps the host of a
-// node, or a client sends something else than it records.
+// Canaries are deliberately broken clusters. Each canary must be detected by the oracle it targets;
+// otherwise that oracle proves nothing. The product has no switch for these faults: either a
+// saboteur wraps a node's host, or a client sends something other than what it records.
 
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { type Address, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
@@ -25,10 +25,13 @@ import { LATEST, type Saboteur } from '../cluster/cluster.ts';
 import { onlyFaults } from '../faults/fault-profile.ts';
 import type { ScenarioOptions } from '../runs/scenario.ts';
 
-/** A memtable that is never full: flushed writes would survive a log that loses its end. */
+/**
+ * Storage options under which the memtable never fills up, because flushed writes would survive the
+ * loss of the log's tail.
+ */
 const UNFLUSHED = { memtableBytesMax: 256 * 1024, blockCacheBytes: 4 * 1024 };
 
-/** Largest monotonic time at the first start of a node in a run. */
+/** Upper bound on a node's monotonic clock at its first start in a run. */
 const FIRST_START_MS_MAX = 13_000;
 
 export interface Canary {
@@ -153,9 +156,9 @@ function onlyOn(name: string, saboteur: (host: Host) => Host): Saboteur {
 }
 
 /**
- * Drops everything that is appended to a log after its first sync (of its header), in the first
- * incarnation of the node only: after a clean close, a node does not open a log that has lost its
- * end.
+ * Drops everything that is appended to a log after the first sync, which covers the header. Applies
+ * only to the node's first incarnation, because after a clean shutdown a node refuses to open a log
+ * that has lost its tail.
  */
 function lyingDisk(host: Host): Host {
   if (host.clock.monotonicMs() > FIRST_START_MS_MAX) return host;
@@ -179,7 +182,7 @@ function lyingDisk(host: Host): Host {
   });
 }
 
-/** Every manifest counts one key too many in one slot. */
+/** Makes every manifest count one extra key in one slot. */
 function miscounting(host: Host): Host {
   return withFiles(host, MANIFEST_NAME, (file) => ({
     append: (bytes) => {
@@ -191,7 +194,7 @@ function miscounting(host: Host): Host {
   }));
 }
 
-/** Every manifest lacks its first table. */
+/** Removes the first table from every manifest. */
 function withoutFirstTable(host: Host): Host {
   return withFiles(host, MANIFEST_NAME, (file) => ({
     append: (bytes) => {
@@ -217,7 +220,7 @@ function withFiles(
   return { ...host, disk: delegating(disk, { create, open }) };
 }
 
-/** `whole` with some of its methods replaced. */
+/** Returns a proxy for `whole` in which some methods are replaced. */
 function delegating<T extends object>(whole: T, replaced: Partial<T>): T {
   return new Proxy(whole, {
     get(target, name) {
@@ -233,7 +236,7 @@ interface Tampering {
   readonly say?: (message: Message) => Message;
 }
 
-/** Changes messages that the node receives (`hear`) or sends (`say`). */
+/** Returns a host that alters the messages that the node receives (`hear`) or sends (`say`). */
 export function tampering(host: Host, { hear, say }: Tampering): Host {
   const heard = (receiver: Receiver): Receiver => ({
     onFrame: (frame, from) => receiver.onFrame(changed(frame, hear), from),
@@ -264,7 +267,10 @@ function changed(frame: Buffer, change: ((message: Message) => Message) | undefi
   return w.copy();
 }
 
-/** Stores a copy under another key, and nothing of a batch, and acknowledges what it lacks. */
+/**
+ * Redirects a single copy to another key and empties a batch, so that the node acknowledges writes
+ * that it does not have.
+ */
 function storedElsewhere(message: Message): Message {
   if (message.kind !== 'request') return message;
   const { request } = message;
@@ -292,7 +298,7 @@ function withoutRound(message: Message): Message {
   return { ...message, request: { kind: 'count-keys', keyspace, slots } };
 }
 
-/** A node that does not send purge watermarks for absent keys: for tombstone-gc.test.ts. */
+/** Makes a node omit purge watermarks for absent keys. Used by tombstone-gc.test.ts. */
 export function hidingWatermarks(host: Host): Host {
   return tampering(host, { say: withoutWatermark });
 }
@@ -306,7 +312,7 @@ function withoutWatermark(message: Message): Message {
   return message;
 }
 
-/** A node that does not say that it is being rebuilt: for rebuild.test.ts. */
+/** Makes a node hide that it is being rebuilt. Used by rebuild.test.ts. */
 export function hidingRebuild(host: Host): Host {
   return tampering(host, { say: withoutRebuildingFlag });
 }
@@ -341,7 +347,10 @@ export class FrameReplay {
   }
 }
 
-/** All machines of a simulated cluster are in rack r1. */
+/**
+ * Alters the topology in a message by renaming rack r1, which holds all machines of a simulated
+ * cluster.
+ */
 function withOtherTopology(message: Message): Message {
   const changed = (topology: Buffer | undefined) => {
     return topology && Buffer.from(topology.toString().replaceAll('"r1"', '"r2"'));
@@ -356,8 +365,8 @@ function withOtherTopology(message: Message): Message {
 }
 
 /**
- * A node that takes no topology from others. They hear that it has theirs, and all slots that were
- * due: for move-rules.long.test.ts.
+ * Makes a node ignore topologies from its peers while reporting that it has adopted them and handed
+ * over all due slots. Used by move-rules.long.test.ts.
  */
 export function feigningTopologies(host: Host): Host {
   let epoch = 1;
@@ -386,7 +395,10 @@ function withoutDifferences(message: Message): Message {
   return { ...message, reply: { kind: 'digests', nodes: [] } };
 }
 
-/** Answers with its version instead of storing the copy. */
+/**
+ * Turns store requests into reads, so that the node responds with its version instead of storing
+ * the copy.
+ */
 function notStored(message: Message): Message {
   if (message.kind !== 'request') return message;
   const { request } = message;
@@ -398,12 +410,15 @@ function notStored(message: Message): Message {
   return { ...message, request: { kind: 'read-version', keyspace, slot, key } };
 }
 
-/** A coordinator that takes every copy for equal to what it sent: for pruning.test.ts. */
+/**
+ * Makes a coordinator believe that every replica holds exactly the version it sent. Used by
+ * pruning.test.ts.
+ */
 export function hidingContexts(host: Host): Host {
   return tampering(host, { hear: withoutContexts });
 }
 
-/** Makes the replica that stored copies seem to know no other write. */
+/** Strips contexts from store responses, so that the replica appears to know of no other write. */
 function withoutContexts(message: Message): Message {
   if (message.kind !== 'reply') return message;
   const { kind } = message.reply;

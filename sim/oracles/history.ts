@@ -1,4 +1,5 @@
-// What the clients of a simulated run did and which answers they got: the evidence for the oracles.
+// Records the operations of the clients in a simulated run and the responses they received. The
+// oracles check this history.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Dot } from '../../src/causality/dot.ts';
@@ -8,31 +9,43 @@ import type { GetOutcome, WriteOutcome } from '../../src/node/store.ts';
 export interface WriteRecord {
   readonly keyspace: KeyspaceNumber;
   readonly key: string;
-  /** Unique in the run; undefined for a delete. */
+  /** The written value, which is unique within the run; undefined for a delete. */
   readonly value: string | undefined;
-  /** Milliseconds since 1970; 0 if the value never expires. */
+  /** Expiry time in milliseconds since 1970; 0 if the value never expires. */
   readonly expiresAt: number;
   /**
-   * Context that the writer sent; undefined for a blind write, which replaces the present value.
+   * Context that the writer sent; undefined for a blind write, which replaces the current value.
    */
   readonly seen: VersionVector | undefined;
   readonly startMs: number;
-  /** The put of the same key before it in its pipeline, which it replaces, however late it is. */
+  /**
+   * The previous put of the same key in the same pipeline. This write must replace that put,
+   * however much the put is delayed.
+   */
   readonly follows?: WriteRecord | undefined;
-  /** Infinity until the outcome is known: until then the write may still take effect. */
+  /**
+   * The time at which the write finished. Infinity until the outcome is known, because the write
+   * may still take effect.
+   */
   endMs: number;
-  /** `unknown`: indeterminate, or not answered, perhaps because the node crashed. */
+  /**
+   * `unknown` means that the write was indeterminate or got no response, for example because the
+   * node crashed.
+   */
   outcome: 'ok' | 'not-applied' | 'unknown';
   dot: Dot | undefined;
   /** Whether a fallback counted towards W. If so, a quorum of primaries may not know the write. */
   isSloppy: boolean;
   /** Ids of the nodes that counted towards W. */
   nodes: readonly string[];
-  /** What History.forgetful() said when the write began. */
+  /** The result of `History.forgetful()` at the start of the write. */
   readonly forgetful: ReadonlyMap<string, number>;
-  /** Whether the node that the client asked forwarded the write. */
+  /** Whether the node that received the client's request forwarded the write. */
   readonly isForwarded: boolean;
-  /** Whether a read returned it from primaries only. They had it durably at that time. */
+  /**
+   * Whether a read that involved only primaries returned the write, which proves that it was
+   * durable on them at that time.
+   */
   isShown: boolean;
 }
 
@@ -43,8 +56,8 @@ type Intent = Pick<WriteRecord, 'keyspace' | 'key' | 'value' | 'seen' | 'startMs
 type Optional = 'expiresAt' | 'isForwarded' | 'follows';
 
 /**
- * Whether the write began after the end of the other, or after it in the same pipeline. One whose
- * outcome is unknown may take effect at any time.
+ * Whether `write` started after `other` finished, or follows `other` in the same pipeline. False if
+ * the outcome of `other` is unknown, because such a write may take effect at any time.
  */
 export function isAfter(write: WriteRecord, other: WriteRecord): boolean {
   if (other.endMs + 1 < write.startMs) return true;
@@ -55,9 +68,9 @@ export function isAfter(write: WriteRecord, other: WriteRecord): boolean {
 }
 
 /**
- * Whether the write may have missed the other, which was acknowledged before it: each node that
- * counted for both had lost its data in between, and was still being rebuilt. Then only nodes that
- * did not count for the write could have told of the other (docs/consistency.md).
+ * Whether `write` may have missed `other`, which was acknowledged earlier. This can happen if every
+ * node in both quorums lost its data in between and was still being rebuilt. Then only nodes
+ * outside the quorum of `write` could have reported `other` (docs/consistency.md).
  */
 export function mayHaveMissed(write: WriteRecord, other: WriteRecord): boolean {
   const shared = write.nodes.filter((node) => other.nodes.includes(node));
@@ -70,30 +83,38 @@ export interface FlushRecord {
   readonly startMs: number;
   /** Writes that began after this time are certainly not deleted by the flush. */
   lastMs: number;
-  /** Whether the flush reported success: all earlier writes are gone. Otherwise some may be. */
+  /**
+   * Whether the flush reported success, which means that all earlier writes are deleted. After a
+   * failed flush, some of them may be deleted.
+   */
   isDone: boolean;
 }
 
-/** A read of a client with a session: what the client knew of the key before, and the answer. */
+/**
+ * A read by a client with a session: the context that the client already had for the key, and the
+ * response.
+ */
 export interface SessionRead {
   readonly keyspace: KeyspaceNumber;
   readonly key: string;
   readonly known: VersionVector;
   readonly context: VersionVector;
   readonly values: readonly string[];
-  /** Its own writes that were acknowledged before the read. */
+  /** The client's own writes that were acknowledged before the read. */
   readonly written: readonly WriteRecord[];
 }
 
-/** How the answers to plain requests, which were expected at once, became final. */
+/** Counts how the provisional results of fast-path requests were finalized. */
 export interface PlainAnswerCounts {
   getsConfirmed: number;
-  /** Reads that the coordinator repeated, because another replica had another version. */
+  /**
+   * Number of reads that the coordinator retried because another replica had a different version.
+   */
   getsRepeated: number;
   putsConfirmed: number;
-  /** Puts that left their batch and became writes of their own. */
+  /** Number of puts that left their batch and were retried individually. */
   putsResumed: number;
-  /** Deletes that a batch took. */
+  /** Number of batched deletes. */
   deletes: number;
 }
 
@@ -101,8 +122,9 @@ const NOBODY: ReadonlyMap<string, number> = new Map();
 
 export class History {
   /**
-   * The nodes that have lost data and are not rebuilt yet, by their ids. Each may have forgotten
-   * what it acknowledged before the time given. The disk-loss guard replaces this function.
+   * Returns the nodes that have lost data and are not yet rebuilt, as a map from node id to a time.
+   * Each node may have lost the writes that it acknowledged before that time. The disk-loss guard
+   * replaces this function.
    */
   forgetful: () => ReadonlyMap<string, number> = () => NOBODY;
   readonly plainAnswers: PlainAnswerCounts = {
@@ -115,18 +137,18 @@ export class History {
   readonly writes: WriteRecord[] = [];
   readonly flushes: FlushRecord[] = [];
   readonly sessionReads: SessionRead[] = [];
-  /** Violations that were noticed while the run went on. */
+  /** Violations that were detected during the run. */
   readonly violations: string[] = [];
-  /** By the name of the node: when it last dropped slots that it could not read. */
+  /** Maps a node name to the time at which the node last dropped unreadable slots. */
   readonly droppedMs = new Map<string, number>();
-  /** Acknowledgements that were checked on the disks. */
+  /** Number of acknowledgements that were verified against the disks. */
   inspections = 0;
-  /** Reads that returned several values. */
+  /** Number of reads that returned several values. */
   siblingsSeen = 0;
   readonly #byValue = new Map<string, WriteRecord>();
-  /** By `keyspace/key`. */
+  /** Maps `keyspace/key` to all writes of that key. */
   readonly #byKey = new Map<string, WriteRecord[]>();
-  /** How often each node has taken each incarnation, by `node incarnation`. */
+  /** Maps `node incarnation` to the number of times that the node has used that incarnation. */
   readonly #incarnations = new Map<string, number>();
   reads = 0;
   readsFailed = 0;
@@ -158,8 +180,8 @@ export class History {
   }
 
   /**
-   * Whether the node has taken this incarnation twice: it lost its disk while its clock was behind
-   * its incarnations. Nothing is promised then (docs/consistency.md).
+   * Whether the node has used this incarnation twice, which happens if it lost its disk while its
+   * clock was behind its incarnations. No guarantees apply in that case (docs/consistency.md).
    */
   isRepeated(node: string, incarnation: number): boolean {
     return (this.#incarnations.get(`${node} ${incarnation}`) ?? 0) > 1;
@@ -174,7 +196,10 @@ export class History {
     return this.#byValue.get(value);
   }
 
-  /** Records the outcome that the writer got at `endMs`; undefined if it got none. */
+  /**
+   * Records the outcome that the writer received at `endMs`. `outcome` is undefined if there was no
+   * response.
+   */
   conclude(record: WriteRecord, outcome: WriteOutcome | undefined, endMs: number): void {
     if (outcome?.kind === 'ok') {
       const { nodes, fallbacks } = outcome.receipt;
@@ -189,9 +214,9 @@ export class History {
   }
 
   /**
-   * Records the values that a client has read. An answer with a fallback proves less: its value may
-   * belong to a write that nobody acknowledged, of an incarnation that the primaries have closed
-   * since.
+   * Records the values that a client has read. Responses that involve a fallback are not recorded,
+   * because their value may come from an unacknowledged write of an incarnation that the primaries
+   * have since closed.
    */
   show({ values, receipt }: Pick<Found, 'values' | 'receipt'>): void {
     if (values.length > 1) this.siblingsSeen += 1;
@@ -210,7 +235,10 @@ export class History {
     if (record !== undefined) record.isShown = true;
   }
 
-  /** The end of the last flush that may have deleted the write; -Infinity if there is none. */
+  /**
+   * Returns the end time of the last flush that may have deleted the write, or -Infinity if there
+   * is no such flush.
+   */
   flushedUntilMs({ keyspace, startMs }: WriteRecord): number {
     const ends = this.flushes
       .filter((flush) => flush.keyspace === keyspace && startMs <= flush.lastMs)

@@ -1,7 +1,8 @@
-// The topologies of a run, as its nodes took them: who held which key, and when. Oracles ask it,
-// because the holders of a key change while members come and go.
+// Records which topologies the nodes adopted during a run, and therefore which nodes replicated
+// each key at any time. Oracles need this history because a key's replicas change as members join
+// and leave.
 //
-// O16, two topologies: there is one topology of each epoch, whoever took it.
+// Oracle O16 ("two topologies"): all nodes must adopt the same topology for a given epoch.
 
 import type { Slot } from '../../src/base/ids.ts';
 import type { Keyspace } from '../../src/protocol/keyspace.ts';
@@ -12,7 +13,7 @@ import { slotAtOf } from '../cluster/disk-image.ts';
 interface Known {
   readonly topology: PlacedTopology;
   readonly text: string;
-  /** Name of the node that took it first. */
+  /** Name of the first node that adopted the topology. */
   readonly by: string;
 }
 
@@ -24,9 +25,9 @@ interface Taken {
 export class Chronicle {
   readonly violations: string[] = [];
   readonly #keyspaces: readonly Keyspace[];
-  /** By epoch. */
+  /** Maps an epoch to its topology. */
   readonly #known = new Map<number, Known>();
-  /** By the name of the node, in the order of time. */
+  /** Maps a node name to the epochs that the node adopted, in chronological order. */
   readonly #taken = new Map<string, Taken[]>();
   #latest: PlacedTopology;
 
@@ -57,7 +58,7 @@ export class Chronicle {
     if (epoch > this.#latest.epoch) this.#latest = topology;
   }
 
-  /** The topology that a directory has recorded. */
+  /** Decodes a topology that was stored in a data directory. */
   placed(encoded: Buffer): PlacedTopology {
     const agreed = decodeTopology(encoded);
     const known = this.#known.get(agreed.epoch);
@@ -66,8 +67,8 @@ export class Chronicle {
   }
 
   /**
-   * The topologies by which a request may have been carried out that the node coordinated from
-   * `startMs` on, and answered in `epoch`.
+   * Returns the topologies that may have applied to a request that the node started coordinating at
+   * `startMs` and completed in `epoch`.
    */
   during(name: string, startMs: number, epoch: number): PlacedTopology[] {
     const taken = this.#taken.get(name)?.findLast(({ atMs }) => atMs <= startMs);
@@ -88,15 +89,15 @@ function textOf(topology: PlacedTopology): string {
   return encodeTopology(topology).toString();
 }
 
-/** Names of the nodes that must get the writes of `keyspace/key`. */
+/** Returns the names of the nodes that must receive the writes of `keyspace/key`. */
 export function holdersIn(topology: PlacedTopology, key: string): string[] {
   const { keyspace, slot } = slotAtOf(key);
   return namesIn(topology, topology.holders(topology.keyspace(keyspace, slot), slot));
 }
 
 /**
- * The lists of nodes of which a quorum may be read, by names: that of a slot at rest, or both while
- * nodes go over from one to the other.
+ * Returns the replica sets, as node names, from which a read quorum may come: one set for a stable
+ * slot, or both the old and the new set while the slot is switching.
  */
 export function readersIn(topology: PlacedTopology, key: string): string[][] {
   const { keyspace, slot } = slotAtOf(key);
@@ -104,7 +105,7 @@ export function readersIn(topology: PlacedTopology, key: string): string[][] {
   return sidesIn(topology, keyspace, slot).slice(0, isFilling ? 1 : 2);
 }
 
-/** The lists of nodes of which a write needs a quorum each. */
+/** Returns the replica sets in each of which a write needs a quorum. */
 export function writersIn(topology: PlacedTopology, key: string): string[][] {
   const { keyspace, slot } = slotAtOf(key);
   return sidesIn(topology, keyspace, slot);

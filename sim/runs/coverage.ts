@@ -1,6 +1,6 @@
-// Counts the situations that runs have reached. A run that never reaches a situation proves nothing
-// about it. They are counted from the logs and metrics of the nodes, the answers to clients, and
-// the faults; the product contains no code for this.
+// Counts the situations that simulation runs have reached, because a run proves nothing about a
+// situation that it never reaches. The counts come from node logs and metrics, client responses and
+// injected faults; the product contains no code for this.
 
 import type { NodeMetrics } from '../../src/node/metrics.ts';
 import type { DiskImage } from '../cluster/disk-image.ts';
@@ -9,10 +9,10 @@ import type { MoveCounts } from '../faults/moves.ts';
 import type { History } from '../oracles/history.ts';
 import type { LogLine } from '../world/sim-machine.ts';
 
-/** How often each situation occurred, by its name. */
+/** Maps a situation name to its number of occurrences. */
 export type CoverageCounts = Record<string, number>;
 
-/** Situations that a line in the log shows, by its event. */
+/** Maps a log event to the situation that it indicates. */
 const LINES: Readonly<Record<string, string>> = {
   'node suspect': 'a member is suspected',
   'node down': 'a member goes down',
@@ -38,7 +38,7 @@ const LINES: Readonly<Record<string, string>> = {
   'given-up slots dropped': 'a node drops slots that have moved away',
 };
 
-/** Situations that the metrics of a node show when it stops or crashes. */
+/** Situations that are counted from a node's metrics when the node stops or crashes. */
 const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a hint is written': ({ hints }) => hints.kept,
   'a hint is delivered': ({ hints }) => hints.delivered,
@@ -77,7 +77,7 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a damaged slot is dropped': ({ damagedSlotsDropped }) => damagedSlotsDropped,
 };
 
-/** What is known when a run is over. */
+/** The data that is available after a run has finished. */
 export interface RunEvidence {
   readonly history: History;
   readonly faults: FaultCounts;
@@ -136,7 +136,7 @@ export class Coverage {
     if (isBack) this.#add('a member that was down comes back', 1);
   }
 
-  /** To be called when a node stops or crashes. */
+  /** Adds the situations that a node's metrics show. Call it when the node stops or crashes. */
   addMetrics(metrics: NodeMetrics): void {
     for (const [name, counted] of Object.entries(COUNTERS)) this.#add(name, counted(metrics));
   }

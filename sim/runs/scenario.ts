@@ -1,9 +1,9 @@
-// One run of the simulator, in three phases. The seed decides everything in it.
+// One run of the simulator, in three phases. The run is fully determined by its seed.
 //
-// 1. Safety: clients work on a cluster while the faults of a drawn profile occur.
-// 2. Liveness: one node stays broken, and the others must serve every request.
-// 3. Healing: all faults end. Read repair or anti-entropy makes the replicas equal, the nodes stop,
-// and the oracles compare their disks with what the clients were told.
+// 1. Safety: clients use the cluster while the faults of a random profile occur.
+// 2. Liveness: one node stays broken, and the other nodes must serve every request.
+// 3. Convergence: all faults end, and read repair or anti-entropy makes the replicas equal. Then
+//    the nodes stop, and the oracles compare their disks with the responses that clients received.
 
 import type { Node } from '../../src/node/node.ts';
 import { HINT_LIMITS } from '../../src/replication/replica/hint-store.ts';
@@ -48,30 +48,34 @@ import {
 } from './healing.ts';
 import { liveOnWithoutOne } from './liveness.ts';
 
-/** What the clients of a run do. */
+/** The client workload of a run. */
 export interface Load {
   readonly clients: number;
   readonly sessions: number;
-  /** Clients that send pipelines. */
+  /** Number of clients that send pipelines. */
   readonly pipelines: number;
-  /** Clients of a linearizable keyspace. */
+  /** Number of clients of the linearizable keyspace. */
   readonly linear: number;
-  /** Clients that count. */
+  /** Number of clients that increment counters. */
   readonly counters: number;
-  /** Clients with transactions in the linearizable keyspace. */
+  /** Number of clients that run transactions in the linearizable keyspace. */
   readonly transactions: number;
   /**
-   * The same in a usual keyspace. Their outcomes do not name what was written, so the disk-loss
-   * guard cannot know it: only for runs that destroy no disk.
+   * Number of clients that run transactions in a non-linearizable keyspace. Use them only in runs
+   * that destroy no disk: their outcomes do not identify the writes, so the disk-loss guard cannot
+   * track them.
    */
   readonly plainTransactions: number;
-  /** Minimum and maximum per client. */
+  /** Minimum and maximum number of operations per client. */
   readonly operations: readonly [number, number];
-  /** Mean milliseconds between two operations of a client: minimum and maximum. */
+  /** Range of a client's mean think time between two operations, in milliseconds. */
   readonly thinkMs: readonly [number, number];
   readonly keys?: SharedKeys;
   readonly flushChance?: number;
-  /** Whether clients write only what stays, so that nothing excuses a loss; drawn by default. */
+  /**
+   * Whether clients write only permanent data, so that no delete, expiry or flush can mask a lost
+   * write. Random by default.
+   */
   readonly isLasting?: boolean;
   /** Chance that an acknowledgement is checked on the disks. */
   readonly inspectionChance: number;
@@ -86,9 +90,9 @@ export interface ScenarioOptions {
   readonly isHasty?: PipelineOptions['isHasty'];
   /** Differences from USUAL_LOAD. */
   readonly load?: Partial<Load> | undefined;
-  /** Replaces the number of nodes that the seed draws. */
+  /** Overrides the randomly chosen number of nodes. */
   readonly nodes?: number | undefined;
-  /** Replaces parts of the fault profile that the seed draws. */
+  /** Overrides parts of the randomly generated fault profile. */
   readonly faultProfile?: Partial<FaultProfile> | undefined;
 }
 
@@ -103,14 +107,14 @@ export interface Report {
   readonly reads: number;
   readonly readsFailed: number;
   readonly sessionReads: number;
-  /** Acknowledgements that were checked on the disks at the moment they arrived. */
+  /** Number of acknowledgements that were verified against the disks when they arrived. */
   readonly inspections: number;
   readonly faults: Readonly<FaultCounts>;
-  /** How often each situation of coverage.ts occurred, by its name. */
+  /** Maps each situation of coverage.ts to its number of occurrences. */
   readonly coverage: Readonly<CoverageCounts>;
   readonly events: number;
   readonly virtualMs: number;
-  /** The last events and log lines; empty if nothing was found. */
+  /** The last events and log lines of the run; empty if there are no findings. */
   readonly tail: readonly string[];
 }
 
@@ -128,24 +132,28 @@ const USUAL_LOAD: Load = {
 };
 
 /**
- * Time until each node has durably recorded that its slots are complete. Without that record a node
- * would rebuild them after a power cut, for which it needs all other nodes, even the one that stays
- * broken.
+ * Time for each node to record durably that its slots are complete. Without that record, a node
+ * would rebuild its slots after a power cut, which requires all other nodes, including the node
+ * that stays broken.
  */
 const RECORD_MS = 50;
-/** Limit for rebuilding a few dozen keys. */
+/** Time limit for rebuilding a few dozen keys. */
 const REBUILD_MS_MAX = 60_000;
 const SOUND_STEP_MS = 100;
 /**
- * A node that is rebuilt writes a record for each keyspace at once, and each fills such a memtable.
- * With fewer of them the node would refuse its own records again and again.
+ * Allows more sealed memtables, because a rebuilding node writes one record per keyspace at once
+ * and each record fills a tiny memtable. With a lower limit the node would repeatedly reject its
+ * own records.
  */
 const STORAGE: EngineOptions = { ...TINY_STORAGE, sealedMax: 6 };
-/** Most other runs flush a keyspace, and what was written before may then be gone. */
+/**
+ * Probability that a run writes only permanent data. Most other runs flush a keyspace, which may
+ * legitimately delete earlier writes.
+ */
 const LASTING_CHANCE = 0.4;
-/** Room for hints of some five keys; the clients write a dozen. */
+/** A hint store size that fits about five keys; the clients write about a dozen. */
 const SMALL_HINT_BYTES = 100;
-/** Longer than a run, so that hints are refused for lack of space only. */
+/** The hint window is longer than a run, so hints are rejected only for lack of space. */
 const HINT_WINDOW_MS = HINT_LIMITS.windowMs;
 
 export async function runScenario(seed: number, options: ScenarioOptions = {}): Promise<Report> {
@@ -315,8 +323,8 @@ async function runUnderFaults(run: Run): Promise<void> {
 }
 
 /**
- * Rebuilds nodes that lost data: a rebuild needs all other nodes, and the next phase takes one
- * away.
+ * Rebuilds the nodes that lost data. This must precede the liveness phase, which breaks one node,
+ * because a rebuild needs all other nodes.
  */
 async function rebuildAll({ world, cluster, history, faults }: Run): Promise<void> {
   if (!faults.hasDestroyed) return;
@@ -327,7 +335,8 @@ async function rebuildAll({ world, cluster, history, faults }: Run): Promise<voi
       await heal({ world, cluster, history, names: names.filter((each) => each !== name) });
       return await world.settle(faults.replaceRotten(name));
     };
-    // A member that was to be lost and was spared may come back meanwhile, and bring its hints.
+    // Try twice, because a member whose loss was cancelled may return in the meantime and deliver
+    // its hints.
     const isReplaced = (await replace()) || (await replace());
     if (!isReplaced) history.violations.push(`lost: ${name} had the last copy of something`);
   }
@@ -335,7 +344,7 @@ async function rebuildAll({ world, cluster, history, faults }: Run): Promise<voi
   await soundness({ world, cluster, names });
 }
 
-/** Waits until all nodes are complete, and no disk has damage. */
+/** Waits until all nodes are rebuilt and no disk has corruption. */
 async function soundness({ world, cluster, names }: Omit<HealedNodes, 'history'>): Promise<void> {
   const areSound = () => names.every((name) => isSound(cluster, world, name));
   for (let waitedMs = 0; !areSound(); waitedMs += SOUND_STEP_MS) {
@@ -348,7 +357,10 @@ async function soundness({ world, cluster, names }: Omit<HealedNodes, 'history'>
   }
 }
 
-/** Members come and go until all of them have their slots, and then no more. */
+/**
+ * Completes the pending membership changes, so that all members have their slots, and starts no new
+ * changes.
+ */
 async function settleMembers({ world, cluster, history, faults }: Run): Promise<void> {
   const { names } = cluster;
   await heal({ world, cluster, history, names });
@@ -360,7 +372,7 @@ function isRebuilt(cluster: SimCluster): boolean {
   return cluster.names.every((name) => !cluster.slotsRebuilding(name));
 }
 
-/** Phase 3. */
+/** Phase 3: ends all faults, lets the replicas converge and stops the nodes. */
 async function healAndStop(run: Run): Promise<void> {
   const { world, cluster, history, dice, linear, counters } = run;
   const nodes = { world, cluster, history, names: cluster.names };

@@ -1,9 +1,10 @@
-// A run that is several times shorter than those of scenario.ts. Clients use a linearizable
-// keyspace and count in another one, while nodes crash, freeze and lose their disks, the network
-// breaks and clocks jump. In some runs members come and go instead of disks.
+// A simulation run that is several times shorter than a run of scenario.ts. Clients use a
+// linearizable keyspace and increment counters in a second keyspace, while nodes crash, freeze and
+// lose their disks, the network fails and clocks jump. Some runs have membership changes instead of
+// disk losses.
 //
-// Every linearizable key must have a history that a single node could have had. Every addition that
-// was acknowledged counts exactly once.
+// The history of every linearizable key must be linearizable, and every acknowledged increment must
+// count exactly once.
 
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SimCluster, TINY_STORAGE } from '../cluster/cluster.ts';
@@ -23,7 +24,10 @@ import type { Report } from './scenario.ts';
 const CLIENTS = 6;
 const FAULTS_MS = 8_000;
 const MOVES_CHANCE = 0.1;
-/** Small memtables and tables make a run twice as long, and seldom matter here. */
+/**
+ * Probability of tiny memtables and tables. It is low because they double the run time and rarely
+ * matter here.
+ */
 const TINY_CHANCE = 0.25;
 const PEACE_MS = 1_500;
 
@@ -97,7 +101,7 @@ export class ShortRun {
     };
   }
 
-  /** Lets the clients ask while everything fails. */
+  /** Runs the clients under faults, then repairs the cluster and checks the counters. */
   async #happen(): Promise<void> {
     const [clients, cluster, world] = [this.clients, this.#cluster, this.#world];
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

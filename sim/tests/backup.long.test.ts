@@ -1,4 +1,5 @@
-// Backups of simulated clusters: what is in them, and what a restore makes of a cluster with data.
+// Tests backups of simulated clusters: what a backup contains, and how a restore changes a cluster
+// that already has data.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -27,7 +28,10 @@ class Site {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
 
-  /** By default replicas stay different until somebody reads them. */
+  /**
+   * By default anti-entropy is effectively off, so replicas stay divergent until a read repairs
+   * them.
+   */
   constructor(size: number, seed = 1, antiEntropyMs = 3_600_000) {
     this.world = new SimWorld(seed);
     const keyspaces = [...KEYSPACES, LINEAR];
@@ -41,7 +45,7 @@ class Site {
     return this;
   }
 
-  /** Until all nodes that are up know that so many are. */
+  /** Waits until every running node sees `count` members alive. */
   async seen(count: number): Promise<void> {
     const { running } = this.cluster;
     const nodes = () => running.call(this.cluster);
@@ -70,7 +74,7 @@ class Site {
     return [values, found.context];
   }
 
-  /** All slots of a keyspace, as `kvorum backup` fetches them. */
+  /** Fetches all slots of a keyspace in the same way as `kvorum backup`. */
   async backup(keyspace = LATEST, name = 'n1'): Promise<Buffer> {
     return await this.world.settle(this.copies(keyspace, name), 60_000);
   }
@@ -86,7 +90,7 @@ class Site {
     return Buffer.concat(pages);
   }
 
-  /** For a restore that begins now. */
+  /** Returns the timestamp for a restore that starts at this moment. */
   async time(name = 'n1'): Promise<number> {
     return (await this.world.settle(this.node(name).backup.survey(LATEST), 5_000)).time;
   }
@@ -108,7 +112,7 @@ function keysIn(parts: Buffer): number {
   return keys;
 }
 
-test('what was acknowledged is there, whichever node was away and is asked', async () => {
+test('a backup has all acknowledged writes, even via a node that was down', async () => {
   const site = await new Site(3).open();
   for (let i = 0; i < 30; i++) equal(await site.put(`k${i}`, 'old'), 'ok');
   site.cluster.crash('n3');
@@ -129,7 +133,7 @@ test('what was acknowledged is there, whichever node was away and is asked', asy
   }
 });
 
-test('siblings stay siblings, expiries stay where they are', async () => {
+test('a restore preserves siblings and expiry times', async () => {
   const site = await new Site(3).open();
   const siblings = { keyspace: SIBLINGS, context: [], w: 3 };
   for (const value of ['one', 'two', 'three']) equal(await site.put('k', value, siblings), 'ok');
@@ -152,7 +156,7 @@ test('siblings stay siblings, expiries stay where they are', async () => {
   deepEqual((await other.read('b', SIBLINGS))[0], []);
 });
 
-test('a restore of all undoes writes and deletes, and removes what is later', async () => {
+test('a full restore undoes writes and deletes, and removes newer keys', async () => {
   const site = await new Site(3).open();
   for (const key of ['same', 'changed', 'deleted']) await site.put(key, 'old');
   const saved = await site.backup();
@@ -171,14 +175,14 @@ test('a restore of all undoes writes and deletes, and removes what is later', as
   deepEqual((await site.read('changed', LATEST, 'n3'))[0], ['old']);
   deepEqual((await site.read('later', LATEST, 'n3'))[0], []);
   deepEqual((await site.read('during', LATEST, 'n3'))[0], ['new']);
-  // It was deleted after the time of this restore.
+  // The key was deleted after this restore's timestamp, so it stays deleted.
   deepEqual((await site.read('deleted', LATEST, 'n3'))[0], []);
   await site.restore(saved, 'all', { name: 'n3' });
   deepEqual((await site.read('deleted'))[0], ['old']);
   deepEqual((await site.read('during'))[0], []);
 });
 
-test('a restore of all replaces linearizable keys whose terms are ahead of time', async () => {
+test('a full restore replaces linearizable keys with terms ahead of the clock', async () => {
   const site = await new Site(3).open();
   const keyspace = LINEAR.number;
   await site.put('{slot}changed', 'old', { keyspace });
@@ -197,7 +201,7 @@ test('a restore of all replaces linearizable keys whose terms are ahead of time'
   deepEqual((await site.read('{slot}later', keyspace))[0], []);
 });
 
-test('a context from before a restore neither wins nor loses against what came back', async () => {
+test('a write with a pre-restore context is concurrent with the restored value', async () => {
   const site = await new Site(3).open();
   const there = { keyspace: SIBLINGS };
   await site.put('k', 'saved', there);
@@ -213,7 +217,7 @@ test('a context from before a restore neither wins nor loses against what came b
   deepEqual((await site.read('k', SIBLINGS))[0], ['late', 'saved']);
 });
 
-test('an attempt that ended half way is completed by the next one', async () => {
+test('a second attempt completes an interrupted restore', async () => {
   const site = await new Site(3).open();
   const siblings = { keyspace: SIBLINGS, context: [], w: 3 };
   for (const value of ['one', 'two']) await site.put('k', value, siblings);

@@ -1,4 +1,4 @@
-// Deletes without options travel in batches (replication/batch/plain-deletes.ts).
+// Tests that deletes without options are sent in batches (replication/batch/plain-deletes.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -22,7 +22,7 @@ class Deletes {
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
     await world.runUntil(() => cluster.names.every((name) => !cluster.slotsRebuilding(name)));
     await world.runFor(1_000);
-    // The first attempt makes a node read the clocks of the leaders.
+    // Warm-up: a node's first delete makes it read the leaders' clocks.
     for (const name of cluster.names) {
       const pipeline = new PlainPipeline(cluster.node(name)!);
       for (const key of KEYS) pipeline.delete(LATEST, `other-${key}`);
@@ -37,7 +37,7 @@ class Deletes {
     await this.world.settle(pipeline.done());
   }
 
-  /** Resolves with the kinds of the outcomes. */
+  /** Deletes the keys in one pipeline and resolves with the kind of each outcome. */
   async send(name: string, keys: readonly string[]): Promise<string[]> {
     const pipeline = new PlainPipeline(this.cluster.node(name)!);
     for (const key of keys) assert.ok(pipeline.delete(LATEST, key), key);
@@ -52,7 +52,9 @@ class Deletes {
     return keys.filter((_, i) => outcomes[i]?.kind !== 'missing');
   }
 
-  /** The keys whose slots the node leads. Only those are taken without being forwarded. */
+  /**
+   * Returns the keys whose slots the node leads. Only these keys are deleted without forwarding.
+   */
   ledBy(name: string): string[] {
     const { topology } = this.cluster.node(name)!;
     const keyspace = topology.keyspaces[LATEST]!;
@@ -69,7 +71,7 @@ class Deletes {
 }
 
 for (const size of [1, 3, 5]) {
-  test(`of concurrent deletes on ${size} nodes exactly one finds each value`, async () => {
+  test(`exactly one concurrent delete finds each value on ${size} nodes`, async () => {
     const deletes = await new Deletes(size).start();
     const { cluster, world } = deletes;
     await deletes.put('n1', KEYS);
@@ -92,7 +94,7 @@ for (const size of [1, 3, 5]) {
   });
 }
 
-test('a delete finds an acknowledged value that its leader lacks', async () => {
+test('a delete finds an acknowledged value that is missing on its leader', async () => {
   const deletes = await new Deletes(3).start();
   const { cluster, world } = deletes;
   const keys = deletes.ledBy('n1');
@@ -104,7 +106,7 @@ test('a delete finds an acknowledged value that its leader lacks', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('deletes whose leader is lost are repeated, but spare what was written since', async () => {
+test('deletes are retried after a leader crash but keep newer writes', async () => {
   const deletes = await new Deletes(3).start();
   const { cluster, world } = deletes;
   const [rewritten, ...others] = deletes.ledBy('n1') as [string, ...string[]];

@@ -1,4 +1,5 @@
-// Plain requests of one turn travel together (replication/batch/turn-batches.ts).
+// Tests that the fast-path requests of one event-loop tick are sent as one batch
+// (replication/batch/turn-batches.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -48,7 +49,7 @@ test('a pipeline reads its own writes, and another node reads them too', async (
   await world.settle(cluster.closeAll());
 });
 
-test('many reads leave before their turn ends, but not before a put that they saw', async () => {
+test('large read batches are sent mid-tick, but never before a put they observed', async () => {
   const world = new SimWorld(1);
   const cluster = await readyCluster(world);
   const n1 = cluster.node('n1')!;
@@ -73,7 +74,7 @@ test('many reads leave before their turn ends, but not before a put that they sa
   await world.settle(cluster.closeAll());
 });
 
-test('an answer has the context and the receipt that a request of its own would get', async () => {
+test('a batched request gets the same context and receipt as an unbatched one', async () => {
   const world = new SimWorld(9);
   const cluster = await readyCluster(world);
   const node = cluster.node('n1')!;
@@ -101,7 +102,7 @@ test('an answer has the context and the receipt that a request of its own would 
   await world.settle(cluster.closeAll());
 });
 
-test('requests in batches are counted, limited and admitted as those alone', async () => {
+test('batched requests are counted, limited and admitted like unbatched ones', async () => {
   const world = new SimWorld(13);
   const limits = { ...DEFAULT_LIMITS, objectBytesMax: 1_000 };
   const cluster = await readyCluster(world, 3, [{ ...DEFAULT_KEYSPACE, limits }]);
@@ -145,7 +146,7 @@ test('requests in batches are counted, limited and admitted as those alone', asy
   await world.settle(cluster.closeAll());
 });
 
-test('values with a time to live are counted, replaced and expire as ever', async () => {
+test('batched values with a TTL are counted, replaced and expired normally', async () => {
   const world = new SimWorld(10);
   const cluster = await readyCluster(world);
   const node = cluster.node('n1')!;
@@ -155,7 +156,8 @@ test('values with a time to live are counted, replaced and expire as ever', asyn
   };
   const expiresAt = node.wallMs() + 60_000;
   const pipeline = new PlainPipeline(node);
-  // All in one slot, whose first expiring value is written together with a mark.
+  // All keys are in one slot. The first value with a TTL in a slot is written together with a
+  // marker.
   const key = (i: number) => `{slot}${i}`;
   for (let i = 0; i < 20; i++) assert.ok(pipeline.put(LATEST, key(i), 'v', expiresAt));
   await world.settle(pipeline.done());
@@ -175,7 +177,7 @@ test('values with a time to live are counted, replaced and expire as ever', asyn
   await world.settle(cluster.closeAll());
 });
 
-test('a put replaces what was acknowledged before it, whatever the clocks say', async () => {
+test('a put replaces earlier acknowledged writes despite clock skew', async () => {
   const world = new SimWorld(2);
   const cluster = await readyCluster(world);
   world.node('n1').quartz.setSkew(30_000);
@@ -208,10 +210,10 @@ test('a put replaces what was acknowledged before it, whatever the clocks say', 
   await world.settle(cluster.closeAll());
 });
 
-test('a read sees the put before it in its pipeline, even if that is written again', async () => {
+test('a read sees the previous put of its pipeline, even if the put is retried', async () => {
   const world = new SimWorld(14);
   const cluster = await readyCluster(world);
-  // n2 learns late of what n1 writes, and its clock is behind.
+  // n2 receives n1's writes late, and n2's clock is behind.
   world.node('n1').quartz.setSkew(30_000);
   world.network.setLink('n1', 'n2', { delayMsMin: 20 });
   const seen: unknown[] = [];
@@ -234,10 +236,10 @@ test('a read sees the put before it in its pipeline, even if that is written aga
   await world.settle(cluster.closeAll());
 });
 
-test('the last of several puts in a pipeline stands, even if all are written again', async () => {
+test('the last of several puts in a pipeline wins, even if all are retried', async () => {
   const world = new SimWorld(5);
   const cluster = await readyCluster(world);
-  // n1 learns late of what n2 writes, and its clock is behind.
+  // n1 receives n2's writes late, and n1's clock is behind.
   world.node('n2').quartz.setSkew(30_000);
   world.network.setLink('n2', 'n1', { delayMsMin: 20 });
   const wrong: string[] = [];
@@ -251,7 +253,7 @@ test('the last of several puts in a pipeline stands, even if all are written aga
     const pipeline = new PlainPipeline(node);
     for (const value of ['first', 'second', 'third']) {
       if (!pipeline.put(LATEST, key, value)) {
-        // An earlier put is being written again.
+        // The fast path rejected the put because an earlier put is being retried.
         await world.settle(pipeline.done());
         const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
         await world.settle(node.write({ keyspace: LATEST, key: Buffer.from(key), change }));
@@ -271,7 +273,10 @@ test('the last of several puts in a pipeline stands, even if all are written aga
   await world.settle(cluster.closeAll());
 });
 
-/** Puts `value` through n1 in a batch that arrives 50 ms late, behind what n1 sends next. */
+/**
+ * Writes `value` through n1 in a batch that is delayed by 50 ms, so that n1's next messages
+ * overtake it.
+ */
 async function overtakenPut(world: SimWorld, node: Node, value: string): Promise<PlainPipeline> {
   const setDelay = (delayMsMin: number) => {
     for (const to of ['n2', 'n3'])
@@ -295,7 +300,7 @@ function putOfK(text: string): WriteRequest {
   return { keyspace: LATEST, key: Buffer.from('k'), change };
 }
 
-test('a put replaces what came before it, also if a write that does not overtakes it', async () => {
+test('a put replaces an earlier value even if a w=1 write overtakes the put', async () => {
   const world = new SimWorld(6);
   const cluster = await readyCluster(world);
   const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
@@ -311,7 +316,7 @@ test('a put replaces what came before it, also if a write that does not overtake
 
 for (const isRepeated of [false, true]) {
   const how = isRepeated ? 'was written again' : 'was confirmed';
-  test(`a put does not come back over the next of its pipeline, which ${how}`, async () => {
+  test(`a delayed put does not override the next pipelined put, which ${how}`, async () => {
     const world = new SimWorld(6);
     const cluster = await readyCluster(world);
     const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
@@ -331,10 +336,10 @@ for (const isRepeated of [false, true]) {
   });
 }
 
-test('a read in a batch is as fresh as one alone', async () => {
+test('a batched read is as fresh as an unbatched read', async () => {
   const world = new SimWorld(3);
   const cluster = await readyCluster(world);
-  // n1 learns late of what n2 writes.
+  // n1 receives n2's writes late.
   world.network.setLink('n2', 'n1', { delayMsMin: 50 });
   for (let i = 0; i < 20; i++) {
     const key = Buffer.from(`k${i}`);
@@ -354,7 +359,7 @@ test('a read in a batch is as fresh as one alone', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a batch of reads also asks another node if the answer is late', async () => {
+test('a read batch is hedged to another node if the response is late', async () => {
   const world = new SimWorld(7);
   const cluster = await readyCluster(world);
   const n1 = cluster.node('n1')!;
@@ -374,7 +379,7 @@ test('a batch of reads also asks another node if the answer is late', async () =
   await world.settle(cluster.closeAll());
 });
 
-test('if a node is lost under a batch, its puts are kept for it', async () => {
+test('hints are stored for a node that crashes while a batch is in flight', async () => {
   const world = new SimWorld(4);
   const cluster = await readyCluster(world, 4);
   const before = new PlainPipeline(cluster.node('n1')!);
@@ -396,7 +401,7 @@ test('if a node is lost under a batch, its puts are kept for it', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('puts travel in batches while a node is away, and leave hints for it', async () => {
+test('puts are batched while a node is down, and leave hints for it', async () => {
   const world = new SimWorld(11);
   const cluster = await readyCluster(world);
   const n1 = cluster.node('n1')!;
@@ -420,7 +425,7 @@ test('puts travel in batches while a node is away, and leave hints for it', asyn
   const read = cluster.node('n3')!.get({ keyspace: LATEST, key: Buffer.from('same'), r });
   const got = await world.settle(Promise.resolve(read));
   assert.equal(got.kind === 'found' && String(got.values[0]?.value), 'v63');
-  // Alone, n3 cannot reach a quorum, and its clients hear so.
+  // As the only running node, n3 cannot reach a quorum and reports that to its clients.
   await cluster.crash('n2');
   const alone = new PlainPipeline(cluster.node('n3')!);
   const isTaken = alone.put(LATEST, 'same', 'lost');
@@ -434,7 +439,7 @@ for (const hanging of [
   ['n2', 'n3'],
   ['n1', 'n3'],
 ]) {
-  test(`a put in a batch waits for a second disk while those of ${hanging} hang`, async () => {
+  test(`a batched put waits for a second disk while the disks of ${hanging} hang`, async () => {
     const world = new SimWorld(15);
     const cluster = await readyCluster(world);
     for (const name of hanging) world.node(name).directory.setPace({ syncMs: 1e9 });
@@ -458,7 +463,7 @@ test('a put that waits only for a hanging disk is indeterminate after its deadli
   assert.equal(answer?.kind === 'corrected' && answer.outcome.kind, 'indeterminate');
 });
 
-test('puts that no batch can take cost the other nodes nothing', async () => {
+test('puts that cannot be batched send no batch to other nodes', async () => {
   const world = new SimWorld(8);
   const cluster = new SimCluster(world, 3);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
@@ -469,7 +474,7 @@ test('puts that no batch can take cost the other nodes nothing', async () => {
     const request = { keyspace: LATEST, key: Buffer.from(`k${i}`), change: put };
     await world.settle(Promise.resolve(node.write(request)));
   }
-  // Until the first keys are on the disk alone.
+  // Wait until the first keys have left memory and exist only on disk.
   await world.runFor(5_000);
   const { batchesSent } = node.metrics().peers;
   const pipeline = new PlainPipeline(node);
@@ -479,7 +484,7 @@ test('puts that no batch can take cost the other nodes nothing', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('where every node has every key, one question lists all of them', async () => {
+test('one request lists all keys if every node replicates every key', async () => {
   const world = new SimWorld(12);
   const cluster = await readyCluster(world);
   const node = cluster.node('n1')!;
@@ -495,7 +500,7 @@ test('where every node has every key, one question lists all of them', async () 
   await world.settle(cluster.closeAll());
 });
 
-test('a put in a batch is seen by those who read its slot after a node has left', async () => {
+test('a batched put is visible to readers of its slot after a node has left', async () => {
   const world = new SimWorld(24);
   const keyspace = { ...DEFAULT_KEYSPACE, ...PRESETS['fast-write'](3) };
   const cluster = await readyCluster(world, 3, [keyspace]);

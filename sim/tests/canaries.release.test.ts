@@ -1,5 +1,5 @@
-// Each oracle must catch a cluster that is broken on purpose. Such a cluster never heals, so its
-// run lasts until the time limits of the oracles, which is too long for CI.
+// Each oracle must detect a deliberately broken cluster. Such a cluster never recovers, so each run
+// lasts until the oracles time out, which is too slow for CI.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

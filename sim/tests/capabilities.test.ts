@@ -1,4 +1,4 @@
-// A node follows the capabilities of a peer that restarts with another release.
+// Tests that a node tracks the capabilities of a peer that restarts with a different release.
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const PREVIOUS = CapabilitySet.of(['long-frames', 'batches', 'decrees', 'edits', 'transactions']);
 
-test('a peer gets the frames of its release after a downgrade and after an upgrade', async () => {
+test("a peer gets its release's frame format after a downgrade and an upgrade", async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

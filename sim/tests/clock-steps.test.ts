@@ -1,5 +1,5 @@
-// Wall clocks step forwards and backwards, by seconds and by days, while nothing else fails. No
-// duration is measured by them, so clients notice nothing.
+// Wall clocks step forwards and backwards, by seconds and by days, with no other faults. Clients
+// must not notice, because no duration is measured with the wall clock.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,10 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const STEPS_MS = [5_000, -3_600_000, 48 * 3_600_000];
 const KEYS = 4;
-/** Real memtables and rare repairs: background work would only cost time here. */
+/**
+ * Uses full-size memtables and infrequent repairs, because background work would only slow these
+ * tests down.
+ */
 const QUIET = { storage: {}, antiEntropyMs: 60_000, purgeRestMs: 60_000 };
 const SCRIPT = "return redis.call('INCR', KEYS[1])";
 
@@ -31,7 +34,7 @@ async function race(world: SimWorld, cluster: RedisCluster, prefix: string): Pro
   }
 }
 
-test('a clock step refuses nothing, grants no lock twice and repeats no number', async () => {
+test('a clock step causes no rejection, duplicate lock or repeated counter value', async () => {
   const world = new SimWorld(1);
   const cluster = await RedisCluster.started(world, 4, QUIET);
   await race(world, cluster, 'before');
@@ -48,7 +51,7 @@ test('a clock step refuses nothing, grants no lock twice and repeats no number',
   equal(await world.settle(lock), '1', 'a lock does not expire early');
 });
 
-test('the first writes after a restart of their leader are not taken for late', async () => {
+test('the first writes after their leader restarts are not rejected as late', async () => {
   const world = new SimWorld(2);
   const cluster = await RedisCluster.started(world, 3, QUIET);
   await race(world, cluster, 'before');

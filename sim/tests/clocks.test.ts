@@ -1,6 +1,6 @@
-// Hybrid time after restarts: a write that begins after another one was acknowledged wins, even if
-// the clock of the first coordinator was ahead and all nodes that knew its time have restarted.
-// Where the clocks are right, so is hybrid time.
+// Tests hybrid time across restarts. A write that starts after another write was acknowledged must
+// win, even if the first coordinator's clock was ahead and all nodes that knew its time have
+// restarted. If the wall clocks are correct, hybrid time must be correct too.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -12,7 +12,10 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const KEY = Buffer.from('k');
 const AHEAD_MS = 20_000;
-/** More than the limit up to which a node follows times that are ahead of its clock. */
+/**
+ * A backward clock step that exceeds the maximum by which a node accepts timestamps ahead of its
+ * own clock.
+ */
 const BACK_MS = 100_000;
 
 class Cluster {
@@ -25,7 +28,7 @@ class Cluster {
     await this.untilAlive(names.length);
   }
 
-  /** Waits until each of these nodes sees `count` members alive. */
+  /** Waits until each node in `among` sees `count` members alive. */
   untilAlive(count: number, among: readonly string[] = this.#cluster.names): Promise<void> {
     const isSeen = (name: string) => this.#cluster.node(name)?.metrics().membersAlive === count;
     return this.world.runUntil(() => among.every(isSeen));
@@ -42,8 +45,8 @@ class Cluster {
   }
 
   /**
-   * Writes, and waits until all live replicas have the value durably: here W of them are not
-   * enough.
+   * Writes the value and waits until it is durable on all live replicas, because W replicas are not
+   * enough for these tests.
    */
   async put(name: string, value: string): Promise<void> {
     const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
@@ -53,7 +56,7 @@ class Cluster {
     await this.world.settle(outcome.receipt.settled);
   }
 
-  /** The answer of each node to a read from all replicas. */
+  /** Reads the key from all replicas through each node and returns the results. */
   async values(): Promise<string[]> {
     const { names } = this.#cluster;
     const asked = names.map((name) =>
@@ -70,7 +73,7 @@ class Cluster {
   }
 }
 
-test('a node restarts with its clock set back and writes its own key again', async () => {
+test('a node that restarts with its clock set back can overwrite its own write', async () => {
   const cluster = new Cluster();
   const { quartz } = cluster.world.node('n1');
   quartz.setSkew(AHEAD_MS);
@@ -82,7 +85,7 @@ test('a node restarts with its clock set back and writes its own key again', asy
   assert.deepEqual(await cluster.values(), ['second', 'second', 'second']);
 });
 
-test('all restart, and a node that missed a write from a fast clock overwrites it', async () => {
+test('after a full restart, a node can overwrite a missed write from a fast clock', async () => {
   const cluster = new Cluster();
   const { network } = cluster.world;
   cluster.world.node('n2').quartz.setSkew(AHEAD_MS);
@@ -98,7 +101,7 @@ test('all restart, and a node that missed a write from a fast clock overwrites i
   assert.deepEqual(await cluster.values(), ['second', 'second', 'second']);
 });
 
-test('terms of a linearizable keyspace do not put the times of other writes ahead', async () => {
+test('linearizable terms do not advance the timestamps of other writes', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   // Each new term is 16 seconds later than the one before.

@@ -1,5 +1,5 @@
-// Nodes that come back with an empty disk, or with the disk of another cluster that has the same
-// names and addresses.
+// Tests nodes that restart with an empty disk, or with the disk of another cluster that uses the
+// same names and addresses.
 
 import { deepEqual, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -22,7 +22,7 @@ class Story {
     this.cluster = new SimCluster(this.world, founders, { keyspaces: KEYSPACES, storage: {} });
   }
 
-  /** A cluster that has grown by these nodes, and in which the lock is held. */
+  /** Starts a cluster of `founders` nodes, adds the `joining` nodes and acquires the lock. */
   static async begin(founders: number, ...joining: string[]): Promise<Story> {
     const story = new Story(founders);
     const { cluster, world } = story;
@@ -53,14 +53,20 @@ class Story {
     }
   }
 
-  /** Leaves the directory of a stopped node as an earlier release would. */
+  /**
+   * Removes the cluster UUID from a stopped node's directory, to imitate a directory of an earlier
+   * release.
+   */
   async removeUuid(name: string): Promise<void> {
     const { disk } = this.world.node(name).boot();
     await this.world.settle(disk.remove('cluster').then(() => disk.syncDirectory()));
     this.world.node(name).crash();
   }
 
-  /** Until all nodes are up, have the same UUID and their share of slots, and have rebuilt them. */
+  /**
+   * Waits until all nodes are up, agree on the UUID, own their share of slots and have finished
+   * rebuilding.
+   */
   async untilAtRest(): Promise<void> {
     const { cluster } = this;
     const isAtRest = (name: string) => {
@@ -88,7 +94,10 @@ class Story {
       .map(({ message }) => message);
   }
 
-  /** Every node is back in the cluster with this UUID, and refuses the lock. */
+  /**
+   * Asserts that every node rejoins the cluster with this UUID and reports the lock as already
+   * held.
+   */
   async expectRecovery(uuid: string | undefined): Promise<void> {
     await this.world.runUntil(() => this.uuidOf('n1') === uuid, WAIT_MS);
     await this.untilAtRest();
@@ -96,7 +105,7 @@ class Story {
   }
 }
 
-test('a founder that loses its disk rejoins, after a crash and after a stop', async () => {
+test('a founder that loses its disk rejoins, after a crash or a clean stop', async () => {
   const story = await Story.begin(1, 'n2', 'n3');
   const uuid = story.uuidOf('n1');
   for (const saysGoodbye of [false, true]) {
@@ -111,7 +120,7 @@ test('a founder that loses its disk rejoins, after a crash and after a stop', as
   }
 });
 
-test('it also rejoins after it has accepted writes, if a caller saw it disappear', async () => {
+test('a wiped founder that accepted writes rejoins if a peer saw it disappear', async () => {
   const story = await Story.begin(1, 'n2');
   const uuid = story.uuidOf('n1');
   story.wipe('n1');
@@ -123,7 +132,7 @@ test('it also rejoins after it has accepted writes, if a caller saw it disappear
   equal(await story.takeLock('n2', 'meanwhile'), 'ok', 'its writes do not leak into the cluster');
 });
 
-test('two of three listed nodes lose their disks, and found no other cluster', async () => {
+test('two of three listed nodes do not found a new cluster after disk loss', async () => {
   const story = await Story.begin(3);
   const uuid = story.uuidOf('n1');
   await story.world.runFor(1_000);
@@ -138,7 +147,7 @@ test('two of three listed nodes lose their disks, and found no other cluster', a
   await story.expectRecovery(uuid);
 });
 
-test('all listed nodes lose their disks, and rebuild from a node that has joined', async () => {
+test('all listed nodes rebuild from a joined node after losing their disks', async () => {
   const story = await Story.begin(2, 'n3');
   const uuid = story.uuidOf('n1');
   await story.world.runFor(1_000);
@@ -166,7 +175,7 @@ test('a node with data that may or may not be a replacement stops serving', asyn
   equal(await story.takeLock('n1', 'own'), 'condition-failed', 'it has kept its data');
 });
 
-test('a directory that only lacked a UUID is not in its first run', async () => {
+test('a directory that was only missing its UUID does not count as a first run', async () => {
   const story = await Story.begin(1, 'n2');
   const { cluster, world } = story;
   story.wipe('n1');
@@ -183,7 +192,7 @@ test('a directory that only lacked a UUID is not in its first run', async () => 
   ok(story.node('n1').foreignClusters.isSuspended);
 });
 
-test('a node of a younger cluster with the same names changes nothing', async () => {
+test('a node of a newer cluster with the same names has no effect', async () => {
   const story = await Story.begin(1);
   const { cluster, world } = story;
   const uuid = story.uuidOf('n1');
@@ -210,7 +219,7 @@ test('a node of a younger cluster with the same names changes nothing', async ()
   await rejects(story.node('n1').members.join(request), { code: 'FOREIGN_DIRECTORY' });
 });
 
-test('a listed node on the disk of an older cluster is refused, and nobody gives way', async () => {
+test("a listed node with an older cluster's disk is rejected; no node resets", async () => {
   const story = await Story.begin(3);
   const { cluster, world } = story;
   await world.settle(cluster.stop('n3'));
@@ -231,7 +240,7 @@ test('a listed node on the disk of an older cluster is refused, and nobody gives
   equal(await story.takeLock('n1'), 'ok', 'no key of the other cluster has arrived');
 });
 
-test('directories without a UUID, as earlier releases left them, agree on one', async () => {
+test('directories of an earlier release without a UUID agree on a UUID', async () => {
   const story = await Story.begin(3);
   const { cluster, world } = story;
   const uuid = story.uuidOf('n1');

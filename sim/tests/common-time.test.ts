@@ -1,5 +1,6 @@
-// The clock of one node is an hour off. Keys expire when they should, whichever node is asked, and
-// no live key is purged. All nodes, the one with the wrong clock included, name it in a warning.
+// Tests a cluster in which one node's clock is off by an hour. Keys must expire on time on every
+// node, and no live key may be purged. All nodes, including the skewed node, must name that node in
+// a warning.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -30,7 +31,7 @@ class Story {
     await this.world.runFor(1_000);
   }
 
-  /** Writes like the servers do for `SET k v EX seconds`. */
+  /** Writes the key as the servers do for `SET k v EX seconds`. */
   async set(name: string, seconds: number): Promise<void> {
     const node = this.cluster.node(name);
     ok(node !== undefined);
@@ -40,14 +41,14 @@ class Story {
     equal(outcome.kind, 'ok');
   }
 
-  /** The answer of each running node. */
+  /** Reads the key through each running node and returns the outcome kinds. */
   async answers(): Promise<string> {
     const asked = this.cluster.running().map((node) => node.get({ keyspace: LATEST, key: KEY }));
     return (await this.world.settle(Promise.all(asked))).map(({ kind }) => kind).join(' ');
   }
 }
 
-test('a clock that is an hour off changes no expiry', async () => {
+test('a clock that is off by an hour does not affect expiry', async () => {
   for (const skewMs of [HOUR_MS, -HOUR_MS]) {
     const story = new Story(3);
     const { world, cluster } = story;
@@ -74,7 +75,7 @@ test('a clock that is an hour off changes no expiry', async () => {
   }
 });
 
-test('a clock that jumps while its node runs hides nothing for an instant', async () => {
+test('a clock jump on a running node does not hide keys, even briefly', async () => {
   const story = new Story(3);
   await story.start();
   await story.set('n1', 60);
@@ -91,7 +92,7 @@ test('a node that starts alone with a wrong clock purges nothing', async () => {
   await world.settle(cluster.stop('n1'));
   await world.settle(cluster.stop('n2'));
   for (const name of cluster.names) world.node(name).quartz.setSkew(HOUR_MS);
-  // Each runs alone, because it is unknown which of them has the only copy.
+  // Run each node alone in turn, because the test does not know which node has the only copy.
   for (const name of cluster.names) {
     await story.start([name]);
     await world.runFor(30_000);

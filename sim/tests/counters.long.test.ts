@@ -1,5 +1,6 @@
-// Clients count on all sides of a split network, while nodes crash. What was acknowledged counts
-// exactly once, what was refused never, and what is unknown at most once.
+// Clients increment counters on all sides of a network partition while nodes crash. An acknowledged
+// increment must count exactly once, a rejected increment never, and an increment with an unknown
+// outcome at most once.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,10 +14,13 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const EVENTUAL = { ...DEFAULT_KEYSPACE, r: 1, w: 1 };
 const KEYS = ['a', 'b', 'c', 'd'].map((name) => Buffer.from(name));
-/** Ten thousand increments in all where there is time. */
+/** A thorough run performs 10,000 increments in total. */
 const CLIENTS = isThorough ? 400 : 20;
 const ROUNDS = 25;
-/** Five rounds each: whole, then split in two ways, then with a node that crashes. */
+/**
+ * Each phase lasts five rounds: no fault, two different partitions, a node crash, and a third
+ * partition.
+ */
 const SPLITS: readonly (readonly [string[], string[]] | 'crash' | undefined)[] = [
   undefined,
   [['n1'], ['n2', 'n3']],
@@ -52,7 +56,7 @@ class Counts {
     return (async () => this.cluster.node(name)!.write({ keyspace, key, change }))();
   }
 
-  /** Every client adds once, each at the node that it is connected to. */
+  /** Each client sends one increment to the node that it is connected to. */
   async count(): Promise<void> {
     const { cluster, world } = this;
     const adding = Array.from({ length: CLIENTS }, async (_, client) => {
@@ -68,7 +72,7 @@ class Counts {
     await world.settle(Promise.all(adding), 10_000);
   }
 
-  /** What the node answers when it has heard all others. */
+  /** Reads all counters through the node with R = 3, retrying until each read succeeds. */
   async valuesOn(name: string): Promise<number[]> {
     const values: number[] = [];
     for (const key of KEYS) {
@@ -86,7 +90,7 @@ class Counts {
 }
 
 for (const seed of seedsFrom(1, 3)) {
-  test(`counts on both sides of a split add up, seed ${seed}`, async (t) => {
+  test(`increments on both sides of a partition add up, seed ${seed}`, async (t) => {
     const counts = new Counts(seed);
     const { cluster, world } = counts;
     await counts.open();
@@ -110,7 +114,7 @@ for (const seed of seedsFrom(1, 3)) {
   });
 }
 
-test('counts add up also on a node that has heard of a member only through gossip', async () => {
+test('increments add up on a node that knows a member only through gossip', async () => {
   const counts = new Counts(1);
   const { cluster, world } = counts;
   await counts.open();
@@ -130,7 +134,8 @@ test('counts add up also on a node that has heard of a member only through gossi
     const read = { keyspace: 0 as KeyspaceNumber, key, r: 3 };
     const outcome = await world.settle(cluster.node('n2')!.get(read));
     ok(outcome.kind === 'found');
-    // A plain value has no shares, and would replace what the other side has counted.
+    // The result must be a counter: a plain value has no shares and would overwrite the increments
+    // from the other side of the partition.
     const [{ counter }] = outcome.values as [Sibling];
     equal(counter?.shares.length, 1, `${key}`);
   }

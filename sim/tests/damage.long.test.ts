@@ -20,7 +20,7 @@ class Story {
     this.cluster = new SimCluster(this.world, 3);
   }
 
-  /** Writes keys that are then in tables on all disks. */
+  /** Starts the cluster, writes the keys and waits until they are in tables on all disks. */
   async begin(): Promise<this> {
     for (const name of this.cluster.names) await this.world.settle(this.cluster.start(name));
     await this.rebuilt();
@@ -83,7 +83,7 @@ const DAMAGES: [what: string, prefix: string, offset: (size: number) => number][
 ];
 
 for (const [what, prefix, offset] of DAMAGES) {
-  test(`${what} rot: all is answered meanwhile, and heals`, async () => {
+  test(`corrupt ${what} are repaired while reads keep working`, async () => {
     const story = await new Story(1).begin();
     const names = story.rot(prefix, offset);
     assert.ok(names.length > 0);
@@ -98,7 +98,7 @@ for (const [what, prefix, offset] of DAMAGES) {
   });
 }
 
-test('while no other node has the damaged data nothing is dropped', async () => {
+test('nothing is dropped while no other replica of the corrupt data is up', async () => {
   const story = await new Story(2).begin();
   await story.world.settle(story.cluster.stop('n1'));
   await story.world.settle(story.cluster.stop('n3'));
@@ -111,7 +111,7 @@ test('while no other node has the damaged data nothing is dropped', async () => 
   await story.allReadable(2);
 });
 
-test('a node whose tables were damaged while it was down starts, and is repaired', async () => {
+test('a node whose tables were corrupted while down starts and is repaired', async () => {
   const story = await new Story(3).begin();
   await story.world.settle(story.cluster.stop(VICTIM));
   story.rot('table-', (size) => size - 5);
@@ -122,7 +122,7 @@ test('a node whose tables were damaged while it was down starts, and is repaired
   await story.allReadable(1);
 });
 
-test('a damaged slot is repaired even if other nodes have newer versions', async () => {
+test('a corrupt slot is repaired even if other nodes have newer versions', async () => {
   const story = await new Story(4).begin();
   const [key] = KEYS as [string, ...string[]];
   assert.ok(story.rot('table-', () => 30).length > 0);
@@ -136,7 +136,7 @@ test('a damaged slot is repaired even if other nodes have newer versions', async
   assert.equal(String(found.values[0]?.value), 'newer');
 });
 
-test('a node with damage and one that gets its slots do not wait for each other', async () => {
+test('a corrupt node and the receiver of its slots do not wait for each other', async () => {
   const story = await new Story(6).begin();
   const { cluster, world } = story;
   assert.ok(await world.settle(cluster.join('n4')));

@@ -1,5 +1,5 @@
-// Several data centers: which messages cross the links between them, and what happens when one is
-// lost.
+// Tests clusters with several data centers: which messages cross the links between them, and what
+// happens when a data center is lost.
 
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -58,8 +58,8 @@ test('a node forwards requests to a primary in its own data center', async () =>
     }
   }
   deepEqual([...places.crossings], [['east>west relay', 30]]);
-  // If all replicas in the own data center are down, the other one coordinates, but it cannot
-  // provide a local quorum.
+  // If all replicas in the local data center are down, the remote data center coordinates, but it
+  // cannot provide a local quorum.
   await places.cutOff(['n2', 'n3'], 'crash');
   const failures = new Set<string | undefined>();
   for (let key = 0; key < 10; key++) failures.add(await places.value('n1', `key-${key}`));
@@ -69,7 +69,10 @@ test('a node forwards requests to a primary in its own data center', async () =>
   await places.world.settle(places.cluster.closeAll());
 });
 
-/** Ways to lose the delegate after it got a write and before it passes it on. */
+/**
+ * Ways in which the delegate can fail after it has received a write and before it forwards the
+ * write.
+ */
 const ENDS: Readonly<Record<string, (places: SimPlaces, name: string) => void>> = {
   crashes: ({ cluster }, name) => cluster.crash(name),
   freezes: ({ world }, name) => world.node(name).pause(),
@@ -77,12 +80,12 @@ const ENDS: Readonly<Record<string, (places: SimPlaces, name: string) => void>> 
 };
 
 for (const [what, how] of Object.entries(ENDS)) {
-  test(`a delegate that ${what} with a write in its hands is passed by`, async () => {
+  test(`a delegate that ${what} before forwarding a write is bypassed`, async () => {
     for (const seed of seedsFrom(2, 1)) await writeWithoutDelegate(new SimPlaces(seed, QUIET), how);
   });
 }
 
-test('the same where a fallback takes the place of the delegate', async () => {
+test('a crashed delegate is bypassed when a fallback replaces it', async () => {
   const spare = { sites: { east: 3, west: 4 }, keyspace: { n: 6, copies: { east: 3, west: 3 } } };
   const places = new SimPlaces(1, { ...QUIET, ...spare });
   await writeWithoutDelegate(places, ({ cluster }, name) => cluster.crash(name));
@@ -111,7 +114,10 @@ async function writeWithoutDelegate(
   await places.world.settle(places.cluster.closeAll());
 }
 
-/** With `hintLimits`, anti-entropy must find the missed writes. */
+/**
+ * Ways to lose a data center. In the case with `hintLimits`, anti-entropy must find the missed
+ * writes.
+ */
 const LOSSES: readonly (readonly [how: 'crash' | 'cut', what: string, PlacesOptions])[] = [
   ['crash', 'its nodes crash', {}],
   ['cut', 'it is cut off', {}],
@@ -119,7 +125,7 @@ const LOSSES: readonly (readonly [how: 'crash' | 'cut', what: string, PlacesOpti
 ];
 
 for (const [how, what, options] of LOSSES) {
-  test(`a data center is lost (${what}): the other goes on, and both converge`, async () => {
+  test(`a data center is lost (${what}): the other serves, and both converge`, async () => {
     for (const seed of seedsFrom(5, 1)) {
       const places = new SimPlaces(seed, options);
       await places.start();
@@ -169,7 +175,8 @@ test('one of three data centers is lost: quorums of all replicas still work', as
   equal((await places.put(first, 'key', 'c')).kind, 'ok');
   const each = await places.put(first, 'key', 'never', 'each-quorum');
   deepEqual(each, { kind: 'not-applied', needed: 2, got: 0, dataCenter: 'north' });
-  // The isolated data center serves local requests, and does not know the writes of the others.
+  // The isolated data center serves local requests but has not received the writes of the other
+  // data centers.
   equal(await places.value(north[0] as string, 'key'), 'a');
   equal(await places.value(north[0] as string, 'key', 'quorum'), 'no-answer');
   await places.bringBack(north, 'cut');
@@ -193,14 +200,14 @@ async function sameDisks({ world, cluster }: SimPlaces): Promise<void> {
   deepEqual(new Set(disks).size, 1);
 }
 
-test('an impossible level is refused with a fix', async () => {
+test('an impossible consistency level is rejected with a suggested fix', async () => {
   const places = new SimPlaces(7, { ...QUIET, keyspace: { n: 3, copies: { east: 3 } } });
   await places.start();
   const says = /"west" has no replicas of keyspace "default"/;
   const refusal = (error: unknown) =>
     hasCode(error, 'LEVEL_IMPOSSIBLE') && says.test(error.message);
   throws(() => places.node('n4').get({ keyspace: LATEST, key: Buffer.from('k') }), refusal);
-  // The node that the client asked checks the level of a forwarded request.
+  // The consistency level of a forwarded request is checked by the node that the client contacted.
   equal((await places.put('n5', 'k', 'v', 'each-quorum')).kind, 'ok');
   equal(await places.value('n4', 'k', 'quorum'), 'v');
   equal(await places.value('n1', 'k'), 'v');
@@ -230,7 +237,7 @@ test('one data center of a new cluster serves before the other one starts', asyn
   await places.world.settle(places.cluster.closeAll());
 });
 
-test('with little to do a node stays that its data center needs for all copies', async () => {
+test('scale-down keeps a node that its data center needs for its replica count', async () => {
   const world = new SimWorld(1);
   let leaver = 'n4';
   const machines = {

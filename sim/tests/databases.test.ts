@@ -1,5 +1,6 @@
 // Redis databases that are not in the configuration are compared only by nodes that have keys in
-// them. A node without any, because it was away or lost its disk, gets the keys all the same.
+// them. These tests check that a node with no such keys, because it was down or lost its disk,
+// still receives them.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -50,7 +51,7 @@ class Story {
   }
 }
 
-test('a node that was away for the first writes to a database gets them', async () => {
+test('a node that was down during the first writes to a database receives them', async () => {
   const story = new Story();
   await story.start('n1', 'n2', 'n3');
   await story.world.settle(story.cluster.stop('n3'));
@@ -60,7 +61,7 @@ test('a node that was away for the first writes to a database gets them', async 
   assert.equal(story.keysOfThird(), KEYS.length);
 });
 
-test('a node that lost its disk votes in no read until it has the database again', async () => {
+test('a wiped node counts for no read quorum until it has rebuilt the database', async () => {
   const story = new Story();
   const empty = story.world.node('n3').directory.backup();
   await story.start('n1', 'n2', 'n3');
@@ -75,7 +76,7 @@ test('a node that lost its disk votes in no read until it has the database again
   assert.equal(story.keysOfThird(), KEYS.length);
 });
 
-test('a keyspace that a node lacks is reported, and the others are compared', async () => {
+test('a keyspace missing on one node is reported; the rest are still compared', async () => {
   const [first, siblings] = KEYSPACES as [Keyspace, Keyspace];
   const own = { ...siblings, number: 3 as KeyspaceNumber, name: 'own' };
   const story = new Story({
@@ -97,7 +98,7 @@ test('a keyspace that a node lacks is reported, and the others are compared', as
   ]);
 });
 
-test('a copy for a keyspace that a node lacks is refused alone', async () => {
+test('a write to a keyspace unknown to a node is rejected, but not its frame', async () => {
   const own = { ...DEFAULT_KEYSPACE, number: 20 as KeyspaceNumber, name: 'own' };
   const story = new Story({ strayKeyspaces: { n1: [...KEYSPACES, PLAIN, own] } });
   await story.start('n1', 'n2', 'n3');
@@ -108,11 +109,11 @@ test('a copy for a keyspace that a node lacks is refused alone', async () => {
   });
   const kinds = await story.world.settle(Promise.all(writes), 10_000);
   assert.deepEqual(new Set(kinds), new Set(['indeterminate']));
-  // A frame that is refused takes all other requests of that turn along.
+  // Rejecting the whole frame would also fail all other requests of the same event-loop tick.
   for (const each of story.cluster.running()) assert.equal(each.metrics().peers.framesRefused, 0);
 });
 
-test('hints of a keyspace that was removed do not keep others from their target', async () => {
+test('hints for a removed keyspace do not block the delivery of other hints', async () => {
   const own = { ...DEFAULT_KEYSPACE, number: 20 as KeyspaceNumber, name: 'own' };
   const strayKeyspaces: Record<string, readonly Keyspace[]> = {};
   const story = new Story({ keyspaces: [...KEYSPACES, own], strayKeyspaces });

@@ -40,7 +40,9 @@ class Story {
     return members.findIndex((each) => each.name === name);
   }
 
-  /** Proposes `text` for epoch 2. Returns what was decided, or the reason why nothing was. */
+  /**
+   * Proposes `text` for epoch 2. Returns the decided value, or the reason why nothing was decided.
+   */
   async decide(name: string, text: string, voters: readonly Voter[]): Promise<string> {
     const proposal = { epoch: 2, value: Buffer.from(text), voters, followers: MEMBERS };
     const decision = await this.world.settle(this.node(name).decrees.decide(proposal, LIMIT_MS));
@@ -53,7 +55,7 @@ class Story {
   }
 }
 
-test('a decree stays the same for all proposers, also after a power cut', async () => {
+test('all proposers learn the same decision, even after a power cut', async () => {
   const story = await new Story().start(...NAMES);
   const voters = await story.voters();
   ok(voters.every(({ birth }) => birth > 0));
@@ -66,7 +68,7 @@ test('a decree stays the same for all proposers, also after a power cut', async 
   await story.world.settle(story.cluster.closeAll());
 });
 
-test('a node with an empty disk is not the voter that it was', async () => {
+test('a node with an empty disk no longer counts as the same voter', async () => {
   const story = await new Story().start(...NAMES);
   const voters = await story.voters();
   const n3 = story.member('n3');
@@ -82,7 +84,7 @@ test('a node with an empty disk is not the voter that it was', async () => {
   await story.world.settle(story.cluster.closeAll());
 });
 
-test('changes of the topology outlast a power cut after them, and others follow', async () => {
+test('decided topology changes survive a power cut, and later changes succeed', async () => {
   for (let afterMs = 1; afterMs <= 8; afterMs++) {
     const world = new SimWorld(1);
     const cluster = new SimCluster(world, 1, { storage: {} });
@@ -133,7 +135,7 @@ test('voters finish a change whose proposer has crashed after they accepted it',
   equal(leftOpen, 1, 'a crash came between the votes and the topology');
 });
 
-test('while births are unknown, all voters must be there', async () => {
+test('all voters must be up while their disk ids are unknown', async () => {
   const story = await new Story().start(...NAMES);
   const voters = MEMBERS.map((member) => ({ member, birth: 0 }));
   story.cluster.crash('n3');
@@ -143,7 +145,7 @@ test('while births are unknown, all voters must be there', async () => {
   await story.world.settle(story.cluster.closeAll());
 });
 
-test('nothing is proposed while a member runs a release that knows no decrees', async () => {
+test('nothing is proposed while a member does not support topology decisions', async () => {
   const story = await new Story(withOlderRelease).start(...NAMES);
   const voters = await story.voters();
   const unasked = voters.filter(({ birth }) => birth === 0);
@@ -152,7 +154,9 @@ test('nothing is proposed while a member runs a release that knows no decrees', 
   await story.world.settle(story.cluster.closeAll());
 });
 
-/** The frames of n3 do not say that it takes decrees. */
+/**
+ * Makes n3 imitate an older release whose frames do not advertise support for topology decisions.
+ */
 function withOlderRelease(host: Host, name: string): Host {
   if (name !== 'n3') return host;
   const open: Host['network']['open'] = async (...where) => {

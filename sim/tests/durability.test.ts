@@ -42,7 +42,7 @@ async function readFrom(world: SimWorld, node: Node, keyspace: KeyspaceNumber) {
   return { value, durability: outcome.receipt.durability };
 }
 
-test('disks that hang: writes with "interval" are still acknowledged and read', async () => {
+test('"interval" writes are acknowledged and readable while all disks hang', async () => {
   const [world, cluster] = await startedCluster();
   for (const machine of world.nodes()) machine.directory.setPace({ syncMs: 1e9 });
   const [first, , third] = cluster.running() as [Node, Node, Node];
@@ -54,7 +54,7 @@ test('disks that hang: writes with "interval" are still acknowledged and read', 
   assert.equal((await world.settle(put(first, LATEST, 'v'), 5_000)).kind, 'indeterminate');
 });
 
-test('"interval": a moment later no power cut takes it back', async () => {
+test('an "interval" write survives a power cut shortly afterwards', async () => {
   const [world, cluster] = await startedCluster();
   const [first] = cluster.running() as [Node];
   assert.equal((await world.settle(put(first, HASTY, 'v'))).kind, 'ok');

@@ -1,4 +1,5 @@
-// Expired keys are not counted, even before they are purged. A new expiry is that of all siblings.
+// Tests that expired keys are not counted, even before they are purged, and that a new expiry
+// applies to all siblings.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +10,7 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = 30;
 
-test('nodes count every live key once, and every key that has expired', async () => {
+test('nodes count each live key and each expired key exactly once', async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3);
   for (const name of cluster.names) await world.settle(cluster.start(name));
@@ -38,7 +39,7 @@ test('nodes count every live key once, and every key that has expired', async ()
   assert.deepEqual([keys(), expiring(), sumOf(({ expired }) => expired)], [10, 0, 20]);
 });
 
-test('a new expiry leaves the siblings of a key, and they expire together', async () => {
+test('setting an expiry keeps the siblings of a key, and they expire together', async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

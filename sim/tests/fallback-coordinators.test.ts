@@ -1,5 +1,5 @@
-// All primaries of a key are unreachable. Fallback coordinators take plain puts and serve reads of
-// them, and deliver everything when the primaries return.
+// Tests an outage of all primaries of a key. Fallback coordinators accept plain puts, serve reads
+// of them, and deliver the writes when the primaries return.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -90,7 +90,7 @@ class Outage {
   }
 }
 
-test('puts and reads go on, and the primaries get what they missed', async () => {
+test('puts and reads continue without primaries, which catch up on return', async () => {
   const outage = new Outage();
   await outage.start(outage.cluster.names);
   assert.deepEqual(await outage.put(outage.primaries[0], 'before'), []);
@@ -107,7 +107,7 @@ test('puts and reads go on, and the primaries get what they missed', async () =>
   assert.deepEqual(await outage.objects(), holding);
 });
 
-test('writes that depend on the old value are refused, and nothing is written', async () => {
+test('writes that depend on the old value are rejected without any effect', async () => {
   const outage = new Outage();
   await outage.start(outage.cluster.names);
   await outage.put(outage.primaries[0], 'v');
@@ -118,7 +118,7 @@ test('writes that depend on the old value are refused, and nothing is written', 
   assert.deepEqual(await outage.values(outage.others[0], 3), ['v']);
 });
 
-test('a strict keyspace refuses', async () => {
+test('a strict keyspace rejects writes while all primaries are down', async () => {
   const outage = new Outage(false);
   await outage.start(outage.cluster.names);
   await outage.crashPrimaries();
@@ -126,7 +126,7 @@ test('a strict keyspace refuses', async () => {
   assert.equal((await outage.change(outage.others[0], change)).kind, 'not-applied');
 });
 
-test('a fallback coordinator does not claim to have seen what it has delivered', async () => {
+test("a fallback coordinator's new write does not supersede a delivered write", async () => {
   const outage = new Outage();
   await outage.start(outage.cluster.names);
   for (const value of ['first', 'second']) {
@@ -138,7 +138,7 @@ test('a fallback coordinator does not claim to have seen what it has delivered',
   assert.deepEqual(await outage.values(outage.primaries[1], 3), ['first', 'second']);
 });
 
-test('a put with a context is the sibling of a write that its coordinator lacked', async () => {
+test('a put with a context becomes a sibling of a write its coordinator missed', async () => {
   const outage = new Outage();
   await outage.start(outage.cluster.names);
   await outage.crashPrimaries();

@@ -1,5 +1,5 @@
-// A flush empties a keyspace through purge watermarks: at once, completely and for good, despite
-// concurrent writes.
+// Tests that a flush empties a keyspace through purge watermarks immediately, completely and
+// permanently, despite concurrent writes.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -65,7 +65,10 @@ class Story {
     return found;
   }
 
-  /** By node: the objects on its disk, and the number of keys that its engine counts. */
+  /**
+   * Stops all nodes and returns, for each node, its name, the keys on its disk and its engine's key
+   * count.
+   */
   async disks(): Promise<[string, string[], number][]> {
     await this.world.settle(this.cluster.closeAll());
     const found: [string, string[], number][] = [];
@@ -79,7 +82,7 @@ class Story {
 }
 
 for (const nodes of [1, 3, 5]) {
-  test(`a flush of ${nodes} nodes leaves no key, and other keyspaces alone`, async () => {
+  test(`a flush on ${nodes} nodes removes all keys of only that keyspace`, async () => {
     const story = await new Story(nodes).begin();
     await story.put('key-0', 'other', SIBLINGS);
     assert.ok(await story.flush());
@@ -93,7 +96,7 @@ for (const nodes of [1, 3, 5]) {
   });
 }
 
-test('while a node is down nothing is flushed at once', async () => {
+test('an immediate flush is rejected while a node is down', async () => {
   const story = await new Story().begin();
   story.cluster.crash('n3');
   await story.together();
@@ -101,7 +104,7 @@ test('while a node is down nothing is flushed at once', async () => {
   assert.equal((await story.found()).length, 2 * KEYS.length);
 });
 
-test('a disk from before the flush brings nothing back', async () => {
+test('restoring a disk from before a flush resurrects no keys', async () => {
   const story = await new Story().begin();
   await story.world.runFor(1_000);
   await story.world.settle(story.cluster.stop('n3'));
@@ -116,7 +119,7 @@ test('a disk from before the flush brings nothing back', async () => {
   for (const [, keys] of await story.disks()) assert.deepEqual(keys, []);
 });
 
-test('nor does it where slots have moved since', async () => {
+test('a disk from before a flush resurrects no keys after slots have moved', async () => {
   const story = await new Story(5).begin();
   const { cluster, world } = story;
   await world.settle(cluster.stop('n1'));
@@ -147,7 +150,7 @@ test('a flush survives a power cut as soon as it is confirmed', async () => {
   assert.deepEqual(await story.found(), []);
 });
 
-test('a write during a flush comes before or after it, as a whole', async () => {
+test('a write concurrent with a flush is ordered entirely before or after it', async () => {
   for (const seed of seedsFrom(1, 3)) {
     const story = await new Story(3, seed).begin();
     const { world } = story;
@@ -186,8 +189,8 @@ test('a write during a flush comes before or after it, as a whole', async () => 
   }
 });
 
-test('a flush that begins while another waits for the disk drops no later write', async () => {
-  // No other node could bring the write back.
+test('a flush that starts while another waits for the disk drops no later write', async () => {
+  // Use a single node, so that no other replica can restore the write.
   const story = await new Story(1).begin();
   const { world } = story;
   world.node('n1').directory.setPace({ syncMs: 20 });
@@ -196,7 +199,7 @@ test('a flush that begins while another waits for the disk drops no later write'
     flushes.push(story.node('n1').flush(LATEST));
     await world.runFor(2);
   }
-  // Both flushes know up to which dot they reach, and neither has dropped anything.
+  // At this point both flushes have chosen their last dot, and neither has dropped anything.
   assert.equal(await story.put('key-0', 'new'), 'ok');
   assert.deepEqual(await world.settle(Promise.all(flushes), 5_000), [true, true]);
   assert.deepEqual(await story.found(), ['key-0 = new']);

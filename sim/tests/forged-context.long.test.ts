@@ -1,5 +1,5 @@
-// Forged contexts, which no node ever returned. Their sender may overwrite what it claims to have
-// seen, like any writer, but later acknowledged writes of other clients must not be lost.
+// Tests forged contexts, which no node ever returned. Like any writer, the forger may overwrite
+// what it claims to have seen, but later acknowledged writes of other clients must not be lost.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -46,7 +46,7 @@ async function valuesAt(world: SimWorld, node: Node): Promise<string[]> {
 }
 
 for (const [what, forge] of FORGERIES) {
-  test(`a context that claims ${what} takes no acknowledged write away`, async () => {
+  test(`a context that claims ${what} loses no acknowledged write`, async () => {
     const world = new SimWorld(1);
     const cluster = new SimCluster(world, 3);
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
@@ -63,7 +63,7 @@ for (const [what, forge] of FORGERIES) {
     await world.settle(put(nodes[0], 'forged', forge(context)), 5_000);
     let acknowledged = 0;
     for (let i = 0; i < 12; i++) {
-      // Half of the writes have no context: the node that is asked uses that of its own copy.
+      // Half of the writes have no context, so the coordinator uses the context of its local copy.
       const seen = i % 2 === 0 ? undefined : [];
       const outcome = await world.settle(put(nodes[i % 3] as Node, `v${i}`, seen), 5_000);
       if (outcome.kind !== 'ok') continue;
@@ -74,7 +74,7 @@ for (const [what, forge] of FORGERIES) {
   });
 }
 
-test('a context of a node in the far future is refused', async () => {
+test('a context with an incarnation in the far future is rejected', async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 1);
   await world.settle(cluster.start('n1'));

@@ -1,5 +1,6 @@
-// Plain requests stay in batches whatever the shape of the cluster: on a node that holds no copy of
-// the key, while a replica is down or being rebuilt, while slots move, and across data centers.
+// Tests that fast-path requests stay batched in every cluster state: on a node that is not a
+// replica of the key, while a replica is down or being rebuilt, while slots migrate, and across
+// data centers.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -12,7 +13,7 @@ import { type PlainAnswer, PlainPipeline } from '../workloads/plain-pipeline.ts'
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = Array.from({ length: 200 }, (_, i) => `k${i}`);
-/** No comparison of replicas runs, so only the requests themselves bring copies. */
+/** Disables anti-entropy, so that only the requests themselves replicate data. */
 const QUIET: ClusterOptions = { storage: {}, keyspaces: [DEFAULT_KEYSPACE], antiEntropyMs: 1e9 };
 
 class Rig {
@@ -39,7 +40,7 @@ class Rig {
     return this.cluster.node('n1') as Node;
   }
 
-  /** The first requests make a node read the clocks of its peers. */
+  /** Sends initial reads, because a node's first requests make it read its peers' clocks. */
   async warmUp(node = this.n1): Promise<void> {
     const pipeline = new PlainPipeline(node);
     for (const key of KEYS) pipeline.get(LATEST, key);
@@ -63,7 +64,7 @@ class Rig {
     assert.deepEqual(new Set(pipeline.answers.map(resultOf)), new Set([value]));
   }
 
-  /** Runs `work`, and asserts that no request on any node ran alone meanwhile. */
+  /** Runs `work` and asserts that no node handled an unbatched request in the meantime. */
   async inBatches(work: () => Promise<unknown>): Promise<void> {
     const read = () => this.cluster.running().map((node) => ({ ...node.plain.counters.unbatched }));
     const before = read();
@@ -75,7 +76,7 @@ class Rig {
     return this.cluster.holders(`${LATEST}/${key}`);
   }
 
-  /** A key of which n1 holds no copy, and the node that coordinates it for n1. */
+  /** Returns a key of which n1 is not a replica, and the node to which n1 forwards that key. */
   async findForwarded(): Promise<{ key: string; coordinator: string }> {
     const key = KEYS.find((each) => !this.holdersOf(each).includes('n1')) as string;
     const pipeline = new PlainPipeline(this.n1);
@@ -99,7 +100,7 @@ class Rig {
   }
 }
 
-/** The value that was read, or the kind of the outcome. */
+/** Returns the value that was read or, if there is none, the kind of the outcome. */
 function resultOf(answer: PlainAnswer): string {
   if (answer.kind === 'written') return 'ok';
   if (answer.kind === 'value') return answer.value ?? 'missing';
@@ -113,11 +114,11 @@ function writtenIn(answer: PlainAnswer | undefined) {
   return answer.outcome;
 }
 
-test('requests for keys that a node does not hold travel in batches', async (t) => {
+test('requests for keys that a node does not replicate are batched', async (t) => {
   const rig = await Rig.start(6);
   const { cluster, n1, world } = rig;
 
-  await t.test('in few frames, with receipts, and counted by the node that was asked', async () => {
+  await t.test('they use few frames, have receipts and count on the receiving node', async () => {
     const counted = () => {
       return cluster.running().map((node) => node.metrics().gets.found + node.metrics().writes.ok);
     };
@@ -147,7 +148,7 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
 
   const { key, coordinator } = await rig.findForwarded();
 
-  await t.test('in the order of their client, also when frames overtake each other', async () => {
+  await t.test("they keep the client's order even if frames are reordered", async () => {
     const pipeline = new PlainPipeline(n1);
     world.network.setLink('n1', coordinator, { delayMsMean: 3, reorderChance: 1 });
     await rig.inBatches(async () => {
@@ -167,7 +168,7 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
     assert.equal(resultOf(pipeline.answers[30] as PlainAnswer), 'v29');
   });
 
-  await t.test('and nothing overtakes a put that the coordinator declines', async () => {
+  await t.test('no request overtakes a put that the coordinator declines', async () => {
     const pipeline = new PlainPipeline(n1);
     const { forwarded } = (cluster.node(coordinator) as Node).plain;
     t.mock.method(forwarded, 'put').mock.mockImplementationOnce(() => false);
@@ -178,7 +179,7 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
     assert.equal(await rig.read(key), 'z');
   });
 
-  await t.test('once, if the network duplicates their frame', async () => {
+  await t.test('a put is applied once if the network duplicates its frame', async () => {
     const coordinated = (cluster.node(coordinator) as Node).plain.copies.written;
     const before = coordinated.counter;
     world.network.setLink('n1', coordinator, { duplicateChance: 1 });
@@ -192,7 +193,7 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
   });
 
   await t.test(
-    'reads do not wait for a frozen coordinator, and its put is never repeated',
+    'reads bypass a frozen coordinator, and a put sent to it is never retried',
     async () => {
       const pipeline = new PlainPipeline(n1);
       const reader = new PlainPipeline(n1);
@@ -214,7 +215,7 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
     },
   );
 
-  await t.test('a put for a coordinator that has restarted unnoticed is sent again', async () => {
+  await t.test('a put is resent if its coordinator has restarted unnoticed', async () => {
     await rig.warmUp();
     cluster.crash(coordinator);
     await world.settle(cluster.start(coordinator));
@@ -227,7 +228,7 @@ test('requests for keys that a node does not hold travel in batches', async (t) 
   });
 });
 
-test('a node without a copy reads what a quorum has durably', async (t) => {
+test('a non-replica reads what is durable on a quorum', async (t) => {
   const rig = await Rig.start(6);
   const { cluster, n1, world } = rig;
   const { key, coordinator: first } = await rig.findForwarded();
@@ -245,7 +246,7 @@ test('a node without a copy reads what a quorum has durably', async (t) => {
     return pipeline.answers[0] as PlainAnswer;
   };
 
-  await t.test('with the context and the dot that a single read gets', async () => {
+  await t.test('it gets the same context and dot as an unbatched read', async () => {
     const single = await world.settle(n1.get({ keyspace: LATEST, key: Buffer.from(key) }));
     const answer = await get();
     assert.ok(answer.kind === 'corrected' && answer.outcome.kind === 'found');
@@ -255,7 +256,7 @@ test('a node without a copy reads what a quorum has durably', async (t) => {
     assert.equal(answer.outcome.receipt.nodes.length, 2);
   });
 
-  await t.test('not the value of a replica that has missed a write', async () => {
+  await t.test('it does not return the value of a replica that missed a write', async () => {
     world.network.setLink(others[0] as string, first, { delayMsMin: 300 });
     assert.equal((await world.settle(put('second')))?.kind, 'ok');
     assert.equal(resultOf(await get()), 'second');
@@ -263,7 +264,7 @@ test('a node without a copy reads what a quorum has durably', async (t) => {
     await world.runFor(2_000);
   });
 
-  await t.test('not a value that no disk has yet', async () => {
+  await t.test('it does not return a value before the value is durable', async () => {
     const disks = rig.holdersOf(key).map((name) => world.node(name).directory);
     for (const disk of disks) disk.setPace({ syncMs: 500 });
     const fromMs = world.nowMs;
@@ -276,7 +277,7 @@ test('a node without a copy reads what a quorum has durably', async (t) => {
     await world.runFor(5_000);
   });
 
-  await t.test('not the absence on a replica that has lost its disk', async () => {
+  await t.test('it does not trust a miss on a replica that lost its disk', async () => {
     const [writer, wiped] = others as [string, string];
     const fresh = `{${key}}fresh`;
     const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
@@ -297,7 +298,7 @@ test('a node without a copy reads what a quorum has durably', async (t) => {
   });
 });
 
-test('while a replica is down, its fallbacks get batches with hints, and count', async () => {
+test('fallbacks of a down replica get batches with hints and count towards W', async () => {
   const rig = await Rig.start(6, { keyspaces: [{ ...DEFAULT_KEYSPACE, w: 3 }] });
   const { cluster, world } = rig;
   cluster.crash('n2');
@@ -314,7 +315,7 @@ test('while a replica is down, its fallbacks get batches with hints, and count',
     await rig.expectAll('a');
   });
   assert.equal(rig.countHints(), affected.length);
-  // A single write chooses the same fallback.
+  // An unbatched write chooses the same fallback.
   for (const key of affected.slice(0, 30)) {
     const change = { kind: 'put', value: Buffer.from('a'), expiresAt: 0 } as const;
     const writing = rig.n1.write({ keyspace: LATEST, key: Buffer.from(key), change });
@@ -359,7 +360,7 @@ test('a batch counts a fallback only with durable hints, and prefers a slow prim
   assert.deepEqual((await put()).names, ['n1', 'n3']);
 });
 
-test('a fallback that refuses a batch is replaced by the next, or by local hints', async () => {
+test('a fallback that rejects a batch is replaced by the next, or by local hints', async () => {
   const rig = await Rig.start(5, { hintLimits: { bytesMax: 200, windowMs: 1e9 } });
   const { cluster, world } = rig;
   cluster.crash('n2');
@@ -414,7 +415,7 @@ test('while slots move, batches need a quorum on both sides', async () => {
   );
 });
 
-test('a batch crosses the link to another data center once, and local reads never', async () => {
+test('a write batch crosses the data center link once; local reads never do', async () => {
   const keyspace = { n: 4, copies: { east: 2, west: 2 } };
   const places = new SimPlaces(1, { antiEntropyMs: 1e9, keyspace, storage: {} });
   await places.start();

@@ -1,4 +1,5 @@
-// Disks that clients have filled: deletes and expiry free space, and writes resume automatically.
+// Tests disks that clients have filled: deletes and expiry free space, and writes resume
+// automatically.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -38,7 +39,7 @@ class Story {
     await world.runUntil(isSeen);
   }
 
-  /** Starts all nodes, writes until a write is refused, and returns the number of keys. */
+  /** Starts all nodes, writes until a write is rejected, and returns the number of keys written. */
   async fill(expiresAt = 0): Promise<number> {
     const { cluster, world } = this;
     for (const name of cluster.names) world.node(name).directory.setCapacity(CAPACITY);
@@ -49,7 +50,7 @@ class Story {
     return taken;
   }
 
-  /** Whether the write was accepted. */
+  /** Writes a random value and returns whether the write was accepted. */
   async put(key: string, expiresAt = 0): Promise<boolean> {
     const value = this.#random.bytes(VALUE_BYTES);
     const kind = await this.write({
@@ -70,7 +71,10 @@ class Story {
     return this.cluster.running().map((node) => node.metrics().engine.state);
   }
 
-  /** Checks that every node takes writes again, at least a tenth as many as at first. */
+  /**
+   * Asserts that every node accepts writes again within `withinMs`, and that at least a tenth of
+   * the original number of writes succeed.
+   */
   async comesBack(taken: number, withinMs: number): Promise<void> {
     for (let ms = 0; this.states.some((state) => state !== 'open'); ms += 500) {
       assert.ok(ms < withinMs, `${this.states} after ${ms} ms`);
@@ -80,7 +84,7 @@ class Story {
   }
 }
 
-test('on full disks keys can be deleted, and writes come back', async () => {
+test('keys can be deleted on full disks, after which writes resume', async () => {
   const story = new Story();
   const taken = await story.fill();
   for (let i = 0; i < taken; i += 3) {
@@ -91,7 +95,7 @@ test('on full disks keys can be deleted, and writes come back', async () => {
   await story.comesBack(taken, 60_000);
 });
 
-test('disks that are full of expired keys take writes again', async () => {
+test('disks that are full of expired keys accept writes again', async () => {
   const story = new Story();
   const taken = await story.fill(story.world.node('n1').quartz.wallMs() + EXPIRES_AFTER_MS);
   await story.comesBack(taken, 3 * EXPIRES_AFTER_MS);
@@ -102,7 +106,7 @@ test('disks that are full of expired keys take writes again', async () => {
   }
 });
 
-test('what has expired is forgotten even where no delete is accepted', async () => {
+test('expired keys are purged even when the disk is too full for deletes', async () => {
   const story = new Story();
   const { cluster, world } = story;
   await story.start();
@@ -119,7 +123,7 @@ test('what has expired is forgotten even where no delete is accepted', async () 
   await world.runUntil(() => cluster.running().every(isForgotten), 10_000);
 });
 
-test('full disks are flushed at once', async () => {
+test('a flush frees full disks immediately', async () => {
   const story = new Story();
   const taken = await story.fill();
   const node = story.cluster.node('n2') as Node;
@@ -127,7 +131,7 @@ test('full disks are flushed at once', async () => {
   await story.comesBack(taken, 10_000);
 });
 
-test('a node starts on a full disk and answers reads; with space it takes writes', async () => {
+test('a node starts on a full disk, serves reads, and writes once space is free', async () => {
   const story = new Story();
   const { cluster, world } = story;
   await story.start();

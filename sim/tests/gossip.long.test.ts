@@ -1,4 +1,4 @@
-// Failure detection in simulated clusters: frozen nodes, cut links, and normal stops.
+// Tests failure detection in simulated clusters with frozen nodes, cut links and clean shutdowns.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,7 +7,7 @@ import type { Node } from '../../src/node/node.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-/** Five missed pings of 500 ms. */
+/** Maximum detection time: five missed pings at 500 ms intervals. */
 const DETECTION_MS_MAX = 2_500;
 
 async function started(seed: number, options: ClusterOptions = {}) {
@@ -25,7 +25,7 @@ async function started(seed: number, options: ClusterOptions = {}) {
   return { world, cluster, sees };
 }
 
-test('a frozen node is down for the others; after it resumes it sees them alive', async () => {
+test('peers mark a frozen node down; after resuming, it sees its peers alive', async () => {
   for (const seed of seedsFrom(1, 1)) {
     const { world, cluster, sees } = await started(seed);
     const fromMs = world.nowMs;
@@ -46,7 +46,7 @@ test('a frozen node is down for the others; after it resumes it sees them alive'
   }
 });
 
-test('a node that stops normally has left; one that crashes has not', async () => {
+test('a cleanly stopped node is reported as left, a crashed node as down', async () => {
   const { world, cluster, sees } = await started(4);
   await world.settle(cluster.stop('n2'));
   await world.runUntil(() => sees('n1', ['alive', 'left', 'alive']));
@@ -57,7 +57,7 @@ test('a node that stops normally has left; one that crashes has not', async () =
   await world.settle(cluster.closeAll());
 });
 
-test('a node that stops answers what others have forwarded to it', async () => {
+test('a stopping node completes the requests that were forwarded to it', async () => {
   const { world, cluster } = await started(8, { storage: {} });
   await world.runUntil(() => cluster.names.every((name) => !cluster.slotsRebuilding(name)));
   const outcomes: Record<string, number> = {};
@@ -81,7 +81,7 @@ test('a node that stops answers what others have forwarded to it', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('after a cut of two minutes every node serves requests within five seconds', async () => {
+test('every node serves within five seconds after a two-minute partition', async () => {
   for (const seed of seedsFrom(5, 1)) {
     const { world, cluster, sees } = await started(seed);
     const change = { kind: 'put', value: Buffer.from('value'), expiresAt: 0 } as const;
@@ -100,7 +100,7 @@ test('after a cut of two minutes every node serves requests within five seconds'
   }
 });
 
-test('every node knows how busy the others are, and a lone one how busy it is itself', async () => {
+test("every node knows its peers' load, and a single node knows its own", async () => {
   const busyAsSeenBy = (node: Node | undefined) => {
     const members = node?.cluster.status().members ?? [];
     return Object.fromEntries(members.map(({ name, health }) => [name, health.load.busyPercent]));

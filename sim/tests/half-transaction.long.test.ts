@@ -1,6 +1,7 @@
-// A leader is cut off when it has written a transaction to its own copies, and lost while it hands
-// over what the others have missed, key by key. Whoever leads next ends the transaction. If the
-// leader has written nothing yet, it does so only if nobody has changed a key since.
+// Tests transactions that are interrupted halfway. A leader is cut off after it has applied a
+// transaction to its local copies, and then crashes while it sends the missed keys to the other
+// replicas one by one. The next leader completes the transaction. If the old leader had not written
+// any key yet, the next leader completes the transaction only if no key has changed since.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -16,7 +17,7 @@ import { type DiskPace, SSD } from '../world/sim-directory.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = ['{slot}a', '{slot}b'].map((key) => Buffer.from(key));
-/** So long that each of them gets a frame of its own. */
+/** The values are large enough that each is sent in its own frame. */
 const VALUE_BYTES = 100_000;
 const SLOT = slotOf(KEYS[0] as Buffer);
 const INTENT_KEY = intentKeyOf(SLOT);
@@ -24,7 +25,7 @@ const INTENT_KEY = intentKeyOf(SLOT);
 async function opened({ number: keyspace }: Keyspace, purgeRestMs = 3_600_000) {
   const world = new SimWorld(1);
   const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
-  // Only the leader hands over copies.
+  // Anti-entropy is effectively off, so only the leader replicates data.
   const options = { keyspaces, storage: {}, antiEntropyMs: 3_600_000, purgeRestMs };
   const cluster = new SimCluster(world, 3, options);
   await world.settle(Promise.all(cluster.names.map((each) => cluster.start(each))));
@@ -61,7 +62,7 @@ async function opened({ number: keyspace }: Keyspace, purgeRestMs = 3_600_000) {
     const request = { keyspace, key, change, context, condition: 'unchanged' } as const;
     equal((await world.settle(node.write(request))).kind, 'ok');
   };
-  /** What a transaction has read was so at one moment. */
+  /** Reads both keys as a consistent snapshot, by validating the reads with a transaction. */
   const readTogether = async (node: Node) => {
     let found: string[];
     do found = await world.settle(read(node));
@@ -72,9 +73,15 @@ async function opened({ number: keyspace }: Keyspace, purgeRestMs = 3_600_000) {
 }
 
 interface Course {
-  /** Somebody writes the key that the others got before the next transaction. */
+  /**
+   * Whether a client overwrites the key that reached the other replicas before the next transaction
+   * runs.
+   */
   readonly isOverwritten?: boolean;
-  /** The others take so long to store the intent that the slot is purged meanwhile. */
+  /**
+   * Whether the other replicas take so long to store the intent that the slot is purged in the
+   * meantime.
+   */
   readonly isPurged?: boolean;
 }
 
@@ -105,7 +112,7 @@ async function interrupted(
 
   let isHalf = false;
   world.network.onFrame = (from, _, frame) => {
-    // The intent has the values too, and may be handed over first.
+    // Ignore frames with the intent, which also contains the values and may be sent first.
     if (from !== leader || !frame.includes('new ') || frame.includes(INTENT_KEY)) return;
     const isLost = { lossChance: 1 };
     if (isHalf) for (const to of cluster.names) world.network.setLink(from, to, isLost);
@@ -129,20 +136,20 @@ async function interrupted(
 }
 
 for (const keyspace of [DEFAULT_KEYSPACE, LINEAR]) {
-  test(`a transaction is done as a whole: ${keyspace.name}`, () => interrupted(keyspace));
+  test(`an interrupted transaction is atomic: ${keyspace.name}`, () => interrupted(keyspace));
 }
 
-test('the same if somebody overwrites a part of it before', () => {
+test('an interrupted transaction completes after one key is overwritten', () => {
   return interrupted(DEFAULT_KEYSPACE, { isOverwritten: true });
 });
 
 for (const keyspace of [DEFAULT_KEYSPACE, LINEAR]) {
-  test(`the same if the slot is purged before it writes: ${keyspace.name}`, () => {
+  test(`a transaction survives a purge before its writes: ${keyspace.name}`, () => {
     return interrupted(keyspace, { isPurged: true });
   });
 }
 
-test('a transaction that has not begun is not done after another write of a key', async () => {
+test('an unstarted transaction is abandoned after another write to one key', async () => {
   const { cluster, first, read, readTogether, transact, world, write } =
     await opened(DEFAULT_KEYSPACE);
   let leader = '';
@@ -161,7 +168,7 @@ test('a transaction that has not begun is not done after another write of a key'
   await world.settle(cluster.closeAll());
 });
 
-test('a lost leader that returns does not undo what followed its transaction', async () => {
+test('a returning leader does not undo writes that followed its transaction', async () => {
   const { cluster, contexts, first, read, readTogether, transact, world } =
     await opened(DEFAULT_KEYSPACE);
   const keyspace = DEFAULT_KEYSPACE.number;
@@ -194,13 +201,13 @@ test('a lost leader that returns does not undo what followed its transaction', a
   await world.settle(cluster.closeAll());
 });
 
-test('a leader that ends a transaction may be lost as well', async () => {
+test('a transaction is atomic even if the leader that recovers it crashes', async () => {
   const { cluster, first, readTogether, transact, world } = await opened(DEFAULT_KEYSPACE);
   const { network } = world;
   let leader = '';
   let told: Buffer | undefined;
   const intentIn = (frame: Buffer) => frame.subarray(frame.indexOf(INTENT_KEY));
-  /** Loses those frames that bring something of the transaction to others. */
+  /** Drops the frames that carry part of the transaction and match `isLost`. */
   const lose = (isLost: (frame: Buffer) => boolean) => {
     network.onFrame = (from, to, frame) => {
       const isOfIt = frame.includes('new ');
@@ -211,7 +218,7 @@ test('a leader that ends a transaction may be lost as well', async () => {
   };
   lose(() => true);
   equal(await world.settle(transact(first, 'new')), 'indeterminate');
-  // Nobody else ever hears of the first intent.
+  // The first intent never reaches any other node.
   lose((frame) => !frame.includes(INTENT_KEY) || intentIn(frame).equals(told as Buffer));
   equal(await world.settle(transact(first, 'newer')), 'not-applied');
   lose((frame) => frame.includes(KEYS[1] as Buffer));
@@ -228,7 +235,7 @@ test('a leader that ends a transaction may be lost as well', async () => {
 
 for (const hasBegun of [true, false]) {
   const what = hasBegun ? 'the rest of a transaction is done' : 'a transaction is not begun';
-  test(`${what} after another write of a key, as its intent says`, async () => {
+  test(`${what} after another write to a key, per its intent`, async () => {
     const { cluster, contexts, first, readTogether, world, write } = await opened(DEFAULT_KEYSPACE);
     const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
     const items = KEYS.map((key, place) => ({ key, context: contexts[place] ?? [], change }));
@@ -239,7 +246,7 @@ for (const hasBegun of [true, false]) {
     const intent = { kind: 'put', value, expiresAt: 1 } as const;
     const keyspace = DEFAULT_KEYSPACE.number;
     await world.settle(first.write({ keyspace, key: INTENT_KEY, change: intent }));
-    // Whoever writes next must not be the actor that has told of the transaction.
+    // Restart all nodes, because the next writer must not be the actor that wrote the intent.
     for (const name of cluster.names) {
       cluster.crash(name);
       await world.settle(cluster.start(name));

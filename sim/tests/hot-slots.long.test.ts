@@ -1,4 +1,4 @@
-// Whether a busy node gives slots away when that helps, and only then.
+// Tests that a busy node gives away slots if and only if that reduces its load.
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,18 +8,21 @@ import { Meter } from '../world/metered-host.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const AFTER_MS = 10_000;
-/** Processor time of a request on the node that a client asks, which is then busy for 80 %. */
+/**
+ * CPU time of one request on the node that receives it. At `PER_SECOND` requests, the node is 80 %
+ * busy.
+ */
 const REQUEST_MS = 50;
 const PER_SECOND = 16;
 
 interface Course {
   readonly keys: readonly string[];
   readonly dataCenters?: readonly string[];
-  /** Whom clients ask for a key, who owns its slot. */
+  /** Returns the nodes to which clients send a request, given the owner of the key's slot. */
   readonly asked: (owner: string) => readonly string[];
 }
 
-/** By which share the nodes are relieved after a while. */
+/** Runs the workload and returns the names of the nodes that gave away a share of their slots. */
 async function reliefsIn({ keys, dataCenters = ['dc1', 'dc1', 'dc1'], asked }: Course) {
   const world = new SimWorld(1);
   const meters = new Map<string, Meter>();
@@ -53,17 +56,17 @@ async function reliefsIn({ keys, dataCenters = ['dc1', 'dc1', 'dc1'], asked }: C
 
 const MANY = Array.from({ length: 100 }, (_, at) => `k${at}`);
 
-test('a node with a hot key is relieved', async () => {
+test('a node with a hot key gives away slots', async () => {
   const owners = new Set<string>();
   const asked = (owner: string) => [...owners.add(owner)];
   deepEqual(await reliefsIn({ keys: ['k1'], asked }), [...owners]);
 });
 
-test('a node that all clients ask for all keys has no hot slots', async () => {
+test('a node that receives all requests for all keys has no hot slots', async () => {
   deepEqual(await reliefsIn({ keys: MANY, asked: () => ['n2'] }), []);
 });
 
-test('a data center with all the clients does not give its slots to another one', async () => {
+test('a data center with all the clients keeps its slots', async () => {
   const dataCenters = ['east', 'east', 'west', 'west', 'west'];
   deepEqual(await reliefsIn({ keys: MANY, dataCenters, asked: () => ['n1', 'n2'] }), []);
 });

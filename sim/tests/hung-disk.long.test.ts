@@ -1,5 +1,5 @@
-// The disk of a node takes no end to read, while the rest of the node works. Whoever asks it has an
-// answer within the time limit of a request, also for changes of several keys.
+// Tests a node whose disk hangs on reads while the rest of the node works. Every client must get a
+// response within the request timeout, including for multi-key writes.
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { SimCluster } from '../cluster/cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-/** So many that the first of them are in no memtable and no cache any more. */
+/** Enough keys that the first keys have left the memtables and caches. */
 const KEYS = 400;
 const LIMIT_MS = 2_000;
 const value = Buffer.from('a value that is not large');
@@ -51,7 +51,7 @@ async function unansweredOn(name: string, { number: keyspace }: Keyspace): Promi
 
 for (const keyspace of [DEFAULT_KEYSPACE, LINEAR]) {
   for (const name of ['n1', 'n2', 'n3']) {
-    test(`the disk of ${name} hangs, and the node answers: ${keyspace.name}`, async () => {
+    test(`${name} responds although its disk hangs: ${keyspace.name}`, async () => {
       deepEqual(await unansweredOn(name, keyspace), []);
     });
   }

@@ -1,6 +1,7 @@
-// What leaders write to slots of a linearizable keyspace that move. The next holders get it too: a
-// write that only the old ones have could be missed when these hand the slot over. But they get it
-// last: what only they have could appear after reads that have not shown it.
+// Tests leader writes to migrating slots of a linearizable keyspace. Pending replicas must receive
+// each write too, because a write that only the old replicas have could be missed during the
+// handover. They must receive it last, because a write that only they have could appear after reads
+// that did not return it.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,14 +14,17 @@ import { KEY, put, textOf } from '../cluster/led-slot.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-/** Slots of which the node has asked for the lead just before they begin to move. */
+/** Number of slots for which the node requests leadership just before they start to migrate. */
 const SLOTS = 60;
-/** The leader of all slots while there are three nodes, and one whose answers it does not await. */
+/**
+ * `LEADER` leads all slots while there are three nodes. The leader does not wait for responses from
+ * `SLOW`.
+ */
 const LEADER = 'n2';
 const SLOW = 'n3';
 const NEWCOMER = 'n4';
 
-/** Some nodes, and another one that has joined and is about to get slots. */
+/** Starts a cluster and joins one more node, which is about to receive slots. */
 async function growing(size = 3) {
   const world = new SimWorld(1);
   const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
@@ -38,13 +42,13 @@ function isForNewcomer({ topology }: Node, key: string): boolean {
   return holders.some((member) => topology.members[member]?.name === NEWCOMER);
 }
 
-test('who asked for a term before a slot moves brings its writes to the next holders', async () => {
+test('a leader elected before a migration sends writes to pending replicas', async () => {
   const { world, cluster } = await growing();
   const leader = cluster.node(LEADER) as Node;
   const send = async (key: string, text: string) => {
     const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
     const request = { keyspace: LINEAR.number, key: Buffer.from(key), change };
-    // With the value before it travels alone, and not in a batch.
+    // `returnPrevious` prevents the write from being batched.
     return (await leader.write({ ...request, returnPrevious: true })).kind;
   };
   for (const from of cluster.names) {
@@ -80,7 +84,7 @@ test('who asked for a term before a slot moves brings its writes to the next hol
   await world.settle(cluster.closeAll());
 });
 
-test('a write that no read has shown does not come back from a next holder', async () => {
+test('a write that no read returned does not reappear from a pending replica', async () => {
   const { world, cluster } = await growing();
   const { network } = world;
   const leader = cluster.node(LEADER) as Node;
@@ -93,7 +97,7 @@ test('a write that no read has shown does not come back from a next holder', asy
   const key = Buffer.from(names.find(isFilling) as string);
   equal((await world.settle(leader.write(put(key, 'first')))).kind, 'ok');
 
-  // Of the old holders nobody else gets the next one, and the leader loses it with its power.
+  // No other old replica receives the next write, and the leader loses it in a power cut.
   network.onFrame = (from, to, frame) => {
     const isLost = to !== NEWCOMER && frame.includes('second');
     network.setLink(from, to, { lossChance: isLost ? 1 : 0 });
@@ -117,7 +121,7 @@ test('a write that no read has shown does not come back from a next holder', asy
   await world.settle(cluster.closeAll());
 });
 
-test('a write is refused while too few of the next holders seem alive', async () => {
+test('a write is rejected while too few pending replicas seem alive', async () => {
   const { world, cluster } = await growing(1);
   const [node] = cluster.running() as [Node];
   await world.runUntil(() => node.topology.isFilling(slotOf(KEY)), 60_000);
@@ -129,10 +133,10 @@ test('a write is refused while too few of the next holders seem alive', async ()
   await world.settle(cluster.closeAll());
 });
 
-test('reads are answered although one node hears late that a slot has another leader', async () => {
+test("reads succeed although one node learns late of a slot's new leader", async () => {
   const { world, cluster } = await growing(2);
   const { members, voters } = cluster.topology;
-  // The steward, which takes each topology first.
+  // The controller adopts each topology first.
   const steward = members[voters[0]?.member as number]?.name as string;
   for (const late of cluster.names.filter((name) => name !== steward && name !== NEWCOMER)) {
     world.network.setLink(steward, late, { delayMsMin: 60 });

@@ -1,4 +1,5 @@
-// Leaders of slots in a linearizable keyspace, each test with one course of events.
+// Directed tests of slot leaders in a linearizable keyspace. Each test plays one specific sequence
+// of events.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -28,7 +29,7 @@ test('a leader that is overloaded stays the leader', async () => {
   const begin = (count: number) => {
     return Array.from({ length: count }, (_, n) => ask(leader, `${world.nowMs} ${n}`));
   };
-  // It arrives when all places are taken.
+  // This request arrives when all admission permits are taken.
   const other = ask(next, 'other');
   await world.runFor(100);
   const first = begin(1_100);
@@ -41,7 +42,7 @@ test('a leader that is overloaded stays the leader', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a leader that is cut off before it leads the slot writes nothing, and says so', async () => {
+test('a leader cut off before it acquires a slot reports "not-applied"', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next } = await rolesIn(setting);
@@ -54,7 +55,7 @@ test('a leader that is cut off before it leads the slot writes nothing, and says
   await world.settle(cluster.closeAll());
 });
 
-test('a leader that finds itself alone writes nothing, and says so', async () => {
+test('an isolated leader writes nothing and reports "not-applied"', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next } = await rolesIn(setting);
@@ -67,7 +68,7 @@ test('a leader that finds itself alone writes nothing, and says so', async () =>
   await world.settle(cluster.closeAll());
 });
 
-test('a broken connection does not end the wait for a leader that writes', async () => {
+test("a forwarded write still gets the leader's reply after a connection reset", async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next, last } = await rolesIn(setting);
@@ -89,7 +90,7 @@ test('a broken connection does not end the wait for a leader that writes', async
   await world.settle(cluster.closeAll());
 });
 
-test('a write that comes too late is not done, although a clock jumps', async () => {
+test('a write that arrives too late is not applied, even if a clock jumps', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next, last } = await rolesIn(setting);
@@ -117,7 +118,7 @@ function countConfirmations(frame: Buffer): number {
   return count;
 }
 
-test('a transaction that has waited too long for the one before is not done', async () => {
+test('a transaction that waited too long for the previous one is not applied', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
@@ -133,8 +134,8 @@ test('a transaction that has waited too long for the one before is not done', as
   network.setLink(next, leader, { delayMsMin: 500 });
   const late = transact(next, 'late');
   await world.runFor(499);
-  // The others confirm the keys of the first one late, and all else at once.
-  // Each of them confirms the intent first, and the keys second.
+  // Delay only the followers' acknowledgements of the first transaction's keys. Each follower
+  // acknowledges the intent first and the keys second.
   const confirmations = new Map<string, number>();
   network.onFrame = (from, to, frame) => {
     if (to !== leader) return;
@@ -154,7 +155,7 @@ test('a transaction that has waited too long for the one before is not done', as
   await world.settle(cluster.closeAll());
 });
 
-test('what a refused change took for expired stays expired under the next leader', async () => {
+test('a key that a rejected write saw as expired stays so under the next leader', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next, last } = await rolesIn(setting);
@@ -167,7 +168,7 @@ test('what a refused change took for expired stays expired under the next leader
   const read = await world.settle(node(leader).get({ keyspace, key: KEY }));
   ok(read.kind === 'found');
   for (const from of [next, last]) world.network.setLink(from, leader, { delayMsMin: 60 });
-  // It reads the key, which waits meanwhile.
+  // This transaction reads the key, so writes to the key must wait for it.
   const others = ['{slot}1', '{slot}2'].map((key) => {
     return { key: Buffer.from(key), context: [], change };
   });
@@ -183,7 +184,7 @@ test('what a refused change took for expired stays expired under the next leader
   await world.settle(cluster.closeAll());
 });
 
-test('a transaction that no read has shown is not done later', async () => {
+test('a transaction that reads did not observe is not applied later', async () => {
   // Purging would remove the intent.
   const setting = await started({ purgeRestMs: 60_000 });
   const { cluster, node, world } = setting;
@@ -202,7 +203,7 @@ test('a transaction that no read has shown is not done later', async () => {
   };
   const kinds = async (name: string) => (await read(name)).map(({ kind }) => kind);
 
-  // While the first leader is away, the second one is cut off with an intent.
+  // While the first leader is unreachable, the second leader is cut off with a stored intent.
   network.isolate(first);
   await world.runFor(3_000);
   const before = await read(next);
@@ -217,7 +218,7 @@ test('a transaction that no read has shown is not done later', async () => {
   const transaction = node(second).transact({ keyspace, items }, false);
   equal((await world.settle(transaction)).kind, 'indeterminate');
 
-  // The first one leads again, and hears of the intent afterwards.
+  // The first leader regains leadership and receives the intent only afterwards.
   network.rejoin(first);
   await world.runFor(8_000);
   equal((await world.settle(node(first).get({ keyspace, key: KEY }))).kind, 'found');
@@ -239,7 +240,7 @@ test('a transaction that no read has shown is not done later', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a transaction that nobody has ended is not done in part when it is purged', async () => {
+test('purging does not partially apply an unfinished transaction', async () => {
   const { cluster, node, world } = await started({ purgeRestMs: 1_500 });
   const { names } = cluster;
   const keyspace = LINEAR.number;
@@ -249,7 +250,8 @@ test('a transaction that nobody has ended is not done in part when it is purged'
     return found.join();
   };
   const seen = new Set<string>();
-  // What is left of the last writes of a node that crashes is up to its disk.
+  // Repeat several times, because the simulated disk decides at random which of a crashed node's
+  // last writes survive.
   for (let turn = 0; turn < 6; turn++) {
     const there = Buffer.from(`{${turn}}there`);
     const keys = [there, Buffer.from(`{${turn}}absent`)];
@@ -267,7 +269,8 @@ test('a transaction that nobody has ended is not done in part when it is purged'
     equal((await world.settle(transaction)).kind, 'indeterminate');
     world.network.onFrame = undefined;
     world.network.rejoin(leader);
-    // All lose power when they have purged the slot, before what they erase is gone from the disks.
+    // Each node loses power after it has purged the slot but before the erased data is gone from
+    // its disk.
     for (const name of names) world.node(name).directory.setPace({ syncMs: 40 });
     const before = names.map(raised);
     await world.runUntil(() => {
@@ -281,13 +284,14 @@ test('a transaction that nobody has ended is not done in part when it is purged'
     await world.runUntil(() => cluster.running().every((each) => each.served().writes === 'all'));
     seen.add(await read(keys));
   }
-  // The first to purge the slot may lose power before the others have.
+  // Both atomic outcomes are valid, because the first node to purge the slot may lose power before
+  // the other nodes have purged it.
   const whole = new Set(['old,missing', 'intended,intended']);
   deepEqual([...seen.difference(whole)], []);
   await world.settle(cluster.closeAll());
 });
 
-test('what a read shows is on most disks', async () => {
+test('a value that a read returns is durable on a majority of disks', async () => {
   const setting = await started({ purgeRestMs: 60_000 });
   const { cluster, node, world } = setting;
   const { network } = world;
@@ -296,7 +300,8 @@ test('what a read shows is on most disks', async () => {
   const key = Buffer.from('{slot}late');
   const read = (name: string, at: Buffer) => world.settle(node(name).get({ keyspace, key: at }));
 
-  // While the first leader is away, the second one is cut off with a value that it alone has.
+  // While the first leader is unreachable, the second leader is cut off with a value that no other
+  // node has.
   network.isolate(first);
   await world.runFor(3_000);
   const found = await read(next, KEY);
@@ -310,7 +315,8 @@ test('what a read shows is on most disks', async () => {
   await world.runFor(8_000);
   equal((await read(first, KEY)).kind, 'found');
 
-  // The others get it when their disks are slow, and soon have the same copy of the slot.
+  // The other nodes receive the value while their disks are slow, so their copies of the slot match
+  // before the value is durable.
   const others = cluster.names.filter((name) => name !== second);
   for (const name of others) world.node(name).directory.setPace({ syncMs: 20_000 });
   const reached = new Set<string>();
@@ -336,7 +342,7 @@ test('what a read shows is on most disks', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a node with a full disk starts although it cannot read what it has promised', async () => {
+test('a node with a full disk starts even if its promised terms are unreadable', async () => {
   const { cluster, node, world } = await started({ storage: { memtableBytesMax: 16_384 } });
   for (let n = 0; n < 30; n++) {
     await world.settle(node('n1').write(put(Buffer.from(`k${n}`), 'v'.repeat(1_000))));
@@ -355,7 +361,7 @@ test('a node with a full disk starts although it cannot read what it has promise
   await world.settle(cluster.closeAll());
 });
 
-test('a read is answered although the disk of the leader is full', async () => {
+test("a read succeeds although the leader's disk is full", async () => {
   const story = await started({
     antiEntropyMs: 3_600_000,
     hintLimits: { bytesMax: 0, windowMs: 0 },
@@ -363,7 +369,7 @@ test('a read is answered although the disk of the leader is full', async () => {
   });
   const { cluster, node, world } = story;
   const { leader, last } = await rolesIn(story);
-  // One copy differs, so the next leader writes the key anew before anybody reads it.
+  // One replica differs, so the next leader must rewrite the key before serving a read of it.
   world.network.isolate(last);
   equal((await world.settle(node(leader).write(put(KEY, 'second')))).kind, 'ok');
   cluster.crash(leader);
@@ -377,7 +383,7 @@ test('a read is answered although the disk of the leader is full', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a leader that comes back takes a new term for keys that it has not read yet', async () => {
+test('a returning leader acquires a new term for keys it has not read yet', async () => {
   const story = await started({
     antiEntropyMs: 3_600_000,
     purgeRestMs: 60_000,
@@ -390,7 +396,7 @@ test('a leader that comes back takes a new term for keys that it has not read ye
     const found = await world.settle(node(name).get({ keyspace: LINEAR.number, key }));
     return found.kind === 'found' ? String(found.values[0]?.value) : found.kind;
   };
-  // The last node lacks two keys. The leader starts again, and writes only one of them anew.
+  // The last node is missing two keys. The leader restarts and rewrites only the first key.
   world.network.isolate(last);
   for (const key of [KEY, other]) await world.settle(node(leader).write(put(key, 'second')));
   cluster.crash(leader);
@@ -398,7 +404,7 @@ test('a leader that comes back takes a new term for keys that it has not read ye
   await world.settle(cluster.start(leader));
   await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
   equal(await read(leader, KEY), 'second');
-  // While it is away, the others promise a later term.
+  // While the leader is unreachable, the other nodes promise a later term.
   world.network.isolate(leader);
   await world.runFor(3_000);
   equal(await read(next, KEY), 'second');
@@ -408,7 +414,7 @@ test('a leader that comes back takes a new term for keys that it has not read ye
   await world.settle(cluster.closeAll());
 });
 
-test('a node writes nothing to a keyspace that is linearizable on others alone', async () => {
+test('a node rejects writes to a keyspace that is linearizable only on its peers', async () => {
   const eventual = { ...LINEAR, isLinearizable: false, isSloppy: true };
   const strayKeyspaces = { n3: [DEFAULT_KEYSPACE, eventual] };
   const { cluster, node, world } = await started({ strayKeyspaces });
@@ -422,7 +428,8 @@ test('a node writes nothing to a keyspace that is linearizable on others alone',
   await rejects(async () => node('n3').get({ keyspace: LINEAR.number, key: KEY }), why);
   ok(!new PlainPipeline(node('n3')).put(LINEAR.number, 'k', 'v'));
   equal(await read(), 'held');
-  // When it has just started, it has not heard of the others, but they refuse what it writes.
+  // Right after a restart, n3 does not know its peers' configuration yet, but the peers reject its
+  // writes.
   cluster.crash('n3');
   await world.settle(cluster.start('n3'));
   const outcomes = new Set<string>();
@@ -437,8 +444,9 @@ test('a node writes nothing to a keyspace that is linearizable on others alone',
 });
 
 /**
- * A leader is cut off, and those who have promised it the slot lose power: `areLost` says whether
- * with what they promised. Others write meanwhile, and the leader must not answer as before.
+ * Cuts off a leader and then crashes the followers that promised it the slot. `areLost` says
+ * whether the crash loses their promises. The followers then accept a newer write, and the old
+ * leader must not return the stale value.
  */
 async function forsaken(areLost: boolean): Promise<void> {
   const setting = await started();
@@ -450,7 +458,8 @@ async function forsaken(areLost: boolean): Promise<void> {
     const found = await world.settle(node(leader).get({ keyspace: LINEAR.number, key: KEY }));
     return found.kind === 'found' ? `${found.values[0]?.value}` : found.kind;
   };
-  // Its next term is much later than those that the others begin with the clock.
+  // Skew the leader's clock so that its next term is much later than the terms that the other nodes
+  // derive from their clocks.
   cluster.crash(leader);
   world.node(leader).quartz.setSkew(100_000);
   await world.settle(cluster.start(leader));
@@ -478,6 +487,6 @@ async function forsaken(areLost: boolean): Promise<void> {
   await world.settle(cluster.closeAll());
 }
 
-test('a leader relies on no promise that a power cut may take back', () => forsaken(true));
+test('a leader relies only on durable promises', () => forsaken(true));
 
-test('who has promised a term knows that after a restart', () => forsaken(false));
+test('a node remembers its promised term after a restart', () => forsaken(false));

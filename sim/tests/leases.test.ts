@@ -1,4 +1,5 @@
-// A slot has transactions also while its leader is restarted in order: the lease is passed on.
+// Tests that a slot keeps serving transactions while its leader restarts gracefully, because the
+// lease is handed over.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,10 +10,10 @@ import { SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = ['{slot}a', '{slot}b'].map((key) => Buffer.from(key));
-/** Far less than a lease, which lasts for three seconds. */
+/** Maximum allowed transaction latency, far below the lease duration of three seconds. */
 const WAIT_MS_MAX = 500;
 
-test('transactions go on while their leader is restarted in order', async () => {
+test('transactions continue while their leader restarts gracefully', async () => {
   const { number: keyspace } = DEFAULT_KEYSPACE;
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3, { keyspaces: [DEFAULT_KEYSPACE], storage: {} });

@@ -1,4 +1,5 @@
-// Requests to a linearizable keyspace, each at one moment, whatever fails: short-run.ts.
+// Tests that requests to a linearizable keyspace are linearizable under random faults (see
+// short-run.ts).
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,7 +7,7 @@ import { longTest, seedsFrom } from '../../src/base/test-repeats.ts';
 import { ShortRun } from '../runs/short-run.ts';
 
 for (const seed of seedsFrom(1, 0.8)) {
-  test(`each request happens at one moment, whatever fails, seed ${seed}`, async (t) => {
+  test(`requests are linearizable under faults, seed ${seed}`, async (t) => {
     const run = new ShortRun(seed, false);
     deepEqual((await run.report()).findings, []);
     const outcomes = run.clients.outcomes();

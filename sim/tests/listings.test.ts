@@ -1,4 +1,5 @@
-// Lists and counts of keys while slots move: no key is missed, whoever is asked.
+// Tests that key listings and counts miss no key while slots migrate, whichever node receives the
+// request.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -12,7 +13,7 @@ import { SimWorld } from '../world/sim-host.ts';
 
 test('the second node lists what the first one has just written', async () => {
   const world = new SimWorld(1);
-  // Reads ask all nodes: that is one at first, and then two.
+  // With this preset a read contacts all nodes: one node at first, two after the join.
   const keyspaces = [{ ...DEFAULT_KEYSPACE, ...PRESETS['fast-write'](3) }];
   const cluster = new SimCluster(world, 1, { storage: {}, keyspaces });
   await world.settle(cluster.start('n1'));
@@ -34,7 +35,7 @@ test('the second node lists what the first one has just written', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a node that was paused counts no keys where they were before', async () => {
+test('a node that was paused does not count keys by an outdated topology', async () => {
   const world = new SimWorld(1);
   const keyspaces = [{ ...DEFAULT_KEYSPACE, n: 1, r: 1, w: 1 }];
   const cluster = new SimCluster(world, 4, { storage: {}, keyspaces });
@@ -54,7 +55,7 @@ test('a node that was paused counts no keys where they were before', async () =>
     };
     await world.runUntil(() => first.topology.members.some(isGone), 60_000);
   };
-  // Nobody waits for it then, when others leave.
+  // Once n4 has left, later topology changes do not wait for it.
   await leave('n4');
   world.node('n4').pause();
   await leave('n3');

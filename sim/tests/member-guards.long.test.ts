@@ -1,4 +1,5 @@
-// The guards of operations that take nodes away: for good (copies), and for a restart (quorums).
+// Tests the safety checks of operations that remove nodes: permanent removal must preserve the
+// number of copies, and a restart must preserve quorums.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -33,7 +34,7 @@ async function startCluster(size: number, keyspace = DEFAULT_KEYSPACE) {
   return { cluster, node, settle, untilCalm, warningKinds, world };
 }
 
-test('a node of three leaves only if the loss of a copy is confirmed', async () => {
+test('one of three nodes leaves only if the loss of a copy is confirmed', async () => {
   const { node, settle, warningKinds, world } = await startCluster(3);
   const { members } = node('n1');
   const consequence = /^keys would keep 2 of 3 copies, .*no node could fail$/;
@@ -50,7 +51,7 @@ test('a node of three leaves only if the loss of a copy is confirmed', async () 
   deepEqual(warningKinds('n1'), ['copies-given-up']);
 });
 
-test('of two nodes that ask to leave a cluster of four at once, one is refused', async () => {
+test('if two of four nodes request to leave concurrently, one is rejected', async () => {
   const { node, settle } = await startCluster(4);
   const leaves = ['n3', 'n4'].map((name) => node(name).members.leave(name, { isLost: false }));
   const outcomes = await settle(Promise.allSettled(leaves));
@@ -60,7 +61,7 @@ test('of two nodes that ask to leave a cluster of four at once, one is refused',
   deepEqual(told.sort(), ['CONFIRMATION_REQUIRED', 'decided']);
 });
 
-test('a replacement on a shared host, a lost node and a recovery meet the same guard', async () => {
+test('same-host replacement, node loss and recovery all require confirmation', async () => {
   const { cluster, node, settle, warningKinds, world } = await startCluster(3);
   const { members, topology } = node('n1');
   const { number, ...template } = topology.members[0] as ClusterMember;
@@ -90,7 +91,7 @@ test('the last copy of a slot is not declared lost without a confirmation', asyn
   await rejects(settle(node('n1').members.leave('n3', { isLost: true })), { message });
 });
 
-test('of three nodes that ask at once, exactly one may stop', async () => {
+test('exactly one of three concurrent stop reservations is granted', async () => {
   const { cluster, node, settle, untilCalm, warningKinds, world } = await startCluster(3);
   const askAll = async (names: readonly string[]) => {
     const advice = await settle(

@@ -1,4 +1,4 @@
-// Members that join and leave while the cluster holds data.
+// Tests members that join and leave while the cluster holds data.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -34,7 +34,7 @@ class Story {
     return this.cluster.node(name) as Node;
   }
 
-  /** Starts a node that is down with an empty disk, by the list that the cluster began with. */
+  /** Starts a stopped node with an empty disk and the cluster's initial member list. */
   async startEmpty(name: string): Promise<void> {
     this.world.node(name).wipeDisk();
     assert.ok(await this.world.settle(this.cluster.start(name)));
@@ -56,7 +56,7 @@ class Story {
     for (let i = 0; i < KEYS; i++) assert.equal(await this.put('n1', `k${i}`, `v${i}`), 'ok');
   }
 
-  /** Every node finds every value, and asks as many replicas as there are. */
+  /** Asserts that every running node returns every value when it reads from `r` replicas. */
   async checkAll(r: number): Promise<void> {
     for (const name of this.cluster.names) {
       if (this.cluster.node(name) === undefined) continue;
@@ -64,7 +64,7 @@ class Story {
     }
   }
 
-  /** Each node has the keys of the slots that it holds, and no others. */
+  /** Asserts that each node stores exactly the keys of the slots that it replicates. */
   async checkHolders(): Promise<void> {
     await this.world.runFor(10_000);
     for (const name of this.cluster.names) {
@@ -88,7 +88,7 @@ class Story {
     assert.equal((await this.world.settle(outcome, 60_000)).kind, 'decided');
   }
 
-  /** Until all slots rest, and these nodes have about equally many. */
+  /** Waits until no slot is migrating and exactly the named nodes own slots. */
   async balanced(...names: string[]): Promise<void> {
     const isBalanced = () => {
       return this.cluster.running().every(({ topology }) => {
@@ -101,8 +101,8 @@ class Story {
   }
 }
 
-test('with much data a node gets slots in waves, and serves the first ones early', async (t) => {
-  // What a cluster does with terabytes, with a few keys.
+test('with much data, a node gets slots in waves and serves the first wave early', async (t) => {
+  // Report huge slots, so that a few keys trigger the behaviour for terabytes of data.
   t.mock.getter(MoveProgress.prototype, 'slotBytes', () => 1e9);
   const story = await new Story(3).begin();
   await story.fill();
@@ -136,7 +136,7 @@ test('a cluster grows from one node to four, and shrinks to one', async () => {
   await story.checkHolders();
 });
 
-test('nodes go on after a restart with the topology that they have taken', async () => {
+test('after a restart, nodes resume with the topology that they adopted', async () => {
   const story = await new Story(3).begin();
   await story.fill();
   assert.ok(await story.world.settle(story.cluster.join('n4'), 60_000));
@@ -148,7 +148,7 @@ test('nodes go on after a restart with the topology that they have taken', async
   await story.checkHolders();
 });
 
-test('slots move on while a node is down, but for those that it holds', async () => {
+test("migration continues while a node is down, except for that node's slots", async () => {
   const story = await new Story(5).begin();
   await story.fill();
   assert.ok(await story.world.settle(story.cluster.join('n6'), 60_000));
@@ -173,7 +173,7 @@ test('slots move on while a node is down, but for those that it holds', async ()
   await story.checkHolders();
 });
 
-test('a dead node is declared lost before anything else has changed, and is replaced', async () => {
+test('a dead node can be declared lost as the first change, and is replaced', async () => {
   const story = await new Story(3).begin();
   await story.fill();
   story.cluster.crash('n3');
@@ -201,7 +201,7 @@ test('a dead node is declared lost before anything else has changed, and is repl
   assert.deepEqual(warned(), []);
 });
 
-test('the first change names all voters, though some answer late', async () => {
+test('the first change lists all voters, even if some respond late', async () => {
   const story = await new Story(3).begin();
   const late = ['n2', 'n3'].map((name) => story.world.node(name));
   for (const machine of late) machine.pause();
@@ -223,14 +223,14 @@ test('a voter that has lost its disk gets its vote back', async () => {
   story.world.node(first).directory.wipe();
   await story.world.settle(story.cluster.start(first));
   await story.world.runFor(20_000);
-  // Without the vote of the first, the third would have no majority.
+  // Without the first voter's vote, the third voter would have no majority.
   story.cluster.crash(second);
   await story.world.runFor(5_000);
   const lost = story.node(first).members.leave(second, { isLost: true, isConfirmed: true });
   assert.equal((await story.world.settle(lost, 60_000)).kind, 'decided');
 });
 
-test('a member leaves while another one is down, and any disk may be lost then', async () => {
+test('a member can leave while another is down, and a disk may then be lost', async () => {
   const story = await new Story(4).begin();
   await story.fill();
   const voters = () => {
@@ -250,7 +250,7 @@ test('a member leaves while another one is down, and any disk may be lost then',
   await story.checkAll(3);
 });
 
-test('a cluster that lost its only voter for good goes on after a recovery', async () => {
+test('a cluster that permanently lost its only voter works after a recovery', async () => {
   const story = await new Story(2).begin();
   await story.fill();
   assert.ok(await story.world.settle(story.cluster.join('n3'), 60_000));
@@ -269,7 +269,7 @@ test('a cluster that lost its only voter for good goes on after a recovery', asy
   await story.checkAll(2);
 });
 
-test('after most voters have lost their disks, a recovery names them again', async () => {
+test('a recovery reinstates the voters after most of them lost their disks', async () => {
   const story = await new Story(3).begin();
   const { cluster, world } = story;
   const recover = () => world.settle(story.node('n3').members.recover([]), 60_000);
@@ -288,7 +288,7 @@ test('after most voters have lost their disks, a recovery names them again', asy
   await story.checkAll(2);
 });
 
-test('a node with an empty disk is found when all others of its list have left', async () => {
+test('a wiped node is found even if all its other listed members have left', async () => {
   const story = await new Story(3).begin();
   const { cluster, world } = story;
   await story.fill();
@@ -304,7 +304,7 @@ test('a node with an empty disk is found when all others of its list have left',
   await story.checkAll(3);
 });
 
-test('a whole list of members with empty disks rejoins the nodes that have joined it', async () => {
+test('wiped founders rejoin the nodes that joined their cluster later', async () => {
   const story = await new Story(1).begin();
   const { cluster, world } = story;
   await story.fill();
@@ -317,7 +317,7 @@ test('a whole list of members with empty disks rejoins the nodes that have joine
   await story.checkAll(2);
 });
 
-test('who has left and starts at other addresses is no member again', async () => {
+test('a node that has left stays out after restarting at other addresses', async () => {
   const world = new SimWorld(1);
   const addresses: Record<string, Addresses> = {};
   const cluster = new SimCluster(world, 4, { addresses });

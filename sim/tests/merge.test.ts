@@ -1,4 +1,5 @@
-// Keyspaces with a merge function in a simulated cluster: what reads return, and what is stored.
+// Tests keyspaces with a merge function in a simulated cluster: what reads return and what is
+// stored.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -66,13 +67,13 @@ class Shop {
   }
 }
 
-/** The values, followed by the merge report. */
+/** Returns the values of a read, followed by its merge report. */
 function shown(outcome: GetOutcome): unknown[] {
   if (outcome.kind !== 'found') return [outcome.kind];
   return [...outcome.values.map(({ value }) => String(value)), outcome.merge ?? 'one'];
 }
 
-test('every node answers siblings as one value, until a client writes it back', async () => {
+test('every node returns siblings merged until a client writes the result back', async () => {
   const shop = await new Shop().open();
   await shop.put('["milk"]');
   deepEqual(shown(await shop.get('n1')), ['["milk"]', 'one']);
@@ -93,7 +94,7 @@ test('every node answers siblings as one value, until a client writes it back', 
   deepEqual(shown(await shop.get('n2', SETS, 3)), ['["eggs","milk","tea"]', 'one']);
 });
 
-test('of each field the last writer wins, on any node', async () => {
+test('the last writer of each field wins on every node', async () => {
   const shop = await new Shop().open();
   await shop.put('{"name":"Ann","town":"Ulm"}', FIELDS);
   await shop.put('{"town":"Bonn","age":7}', FIELDS);
@@ -122,7 +123,7 @@ test('concurrent writers of different fields do not undo each other', async () =
   equal((await shop.get('n2', FIELDS)).kind, 'found');
 });
 
-test('the old value of a write is the merged one, and nothing else is replaced', async () => {
+test('a write returns the merged previous value and replaces nothing else', async () => {
   const shop = await new Shop().open();
   await shop.put('["milk"]');
   await shop.put('["eggs"]');
@@ -139,7 +140,7 @@ test('the old value of a write is the merged one, and nothing else is replaced',
   equal(outcome.kind === 'found' && outcome.values.length, 2);
 });
 
-test('siblings that cannot be merged are returned; a new expiry is refused', async () => {
+test('unmergeable siblings are returned, and setting an expiry is rejected', async () => {
   const shop = await new Shop().open();
   await shop.put('["milk"]');
   await shop.put('milk');
@@ -167,7 +168,7 @@ test('large siblings are merged the same way on another thread', async () => {
   for (const name of shop.cluster.names) deepEqual(shown(await shop.get(name)), merged);
 });
 
-test('a new expiry keeps what is in all siblings', async () => {
+test('setting an expiry keeps the contents of all siblings', async () => {
   const shop = await new Shop().open();
   await shop.put('["milk"]');
   await shop.put('["eggs"]');
@@ -178,7 +179,7 @@ test('a new expiry keeps what is in all siblings', async () => {
   equal(outcome.kind === 'found' && outcome.values[0]?.expiresAt, expiresAt);
 });
 
-test('a new expiry replaces no sibling that came after its read', async () => {
+test('setting an expiry does not replace a sibling written after its read', async () => {
   const shop = await new Shop().open();
   const { world } = shop;
   const lost: string[] = [];
@@ -203,7 +204,7 @@ test('a new expiry replaces no sibling that came after its read', async () => {
   deepEqual(lost, []);
 });
 
-test('a merged value lives as long as any sibling, and only living ones count', async () => {
+test('a merged value expires with its last sibling and omits expired siblings', async () => {
   const shop = await new Shop().open();
   const nowMs = shop.node('n1').wallMs();
   await shop.put('["soon"]', SETS, nowMs + 1_000);

@@ -1,5 +1,6 @@
-// Rules of slots that move, each with the situation that shows why it is there. Random runs seldom
-// meet these: without the rule, a seed would need one more fault at the right moment.
+// Directed tests for the rules of slot migration, each with the situation that makes the rule
+// necessary. Random runs rarely reach these situations, because a seed would need one more fault at
+// exactly the right moment.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -58,7 +59,7 @@ function isAtRest({ topology }: Node): boolean {
   return topology.placement.moving === undefined;
 }
 
-test('what is known of purged keys moves with their slots', async () => {
+test('purge watermarks migrate with their slots', async () => {
   const story = await new Story(3).begin();
   const { cluster, world } = story;
   const dots = new Map<string, Extract<WriteOutcome, { kind: 'ok' }>['dot']>();
@@ -92,7 +93,7 @@ test('what is known of purged keys moves with their slots', async () => {
   }
 });
 
-test('while a slot moves, a write needs a quorum of its next primaries too', async () => {
+test('while a slot migrates, a write also needs a quorum of its new primaries', async () => {
   const story = await new Story(3, [{ ...DEFAULT_KEYSPACE, isSloppy: false }]).begin();
   const { cluster, world } = story;
   for (const name of ['n4', 'n5']) ok(await world.settle(cluster.join(name)));
@@ -113,7 +114,7 @@ test('while a slot moves, a write needs a quorum of its next primaries too', asy
   equal((await story.write('n1', key, 'put')).kind, 'ok');
 });
 
-test('nobody listens to a member that was declared lost and lives on', async () => {
+test('a member that was declared lost but keeps running is ignored', async () => {
   const story = await new Story(4).begin();
   const { cluster, world } = story;
   world.node('n4').pause();
@@ -126,7 +127,7 @@ test('nobody listens to a member that was declared lost and lives on', async () 
   for (const key of KEYS) ok((await story.write('n4', key, 'put')).kind !== 'ok', key);
 });
 
-test('who replaces a member that others hear declares it not lost', async () => {
+test('replacing a member that other nodes can reach does not declare it lost', async () => {
   const story = await new Story(4).begin();
   const { cluster, world } = story;
   world.network.partition(['n1'], ['n4']);
@@ -144,7 +145,7 @@ test('who replaces a member that others hear declares it not lost', async () => 
   await rejects(world.settle(story.node('n1').members.recover(['n4']), 60_000), /n4 is alive/);
 });
 
-test('all flushes cover the same of a lost member, whatever the clocks say', async () => {
+test('all flushes cover the same writes of a lost member despite clock jumps', async () => {
   const story = await new Story(4).begin();
   const { cluster, world } = story;
   cluster.crash('n4');
@@ -165,11 +166,11 @@ test('all flushes cover the same of a lost member, whatever the clocks say', asy
   deepEqual(await covered('n2'), first);
 });
 
-test('a slot is not read from its next primaries before they have what it had', async (t) => {
+test('a slot is not read from its new primaries before they have its data', async (t) => {
   const story = await new Story(3).begin();
   const { cluster, world } = story;
   for (const key of KEYS) equal((await story.write('n1', key, 'put')).kind, 'ok');
-  // Comparisons go on, but none finds a node level with an old primary.
+  // Anti-entropy continues, but never reports a new primary as in sync with an old primary.
   const never = t.mock.method(HandOver.prototype, 'begin', async () => undefined);
   ok(await world.settle(cluster.join('n4')));
   const stages = () => [...new Set(cluster.topology.placement.moving?.stages)];
@@ -184,7 +185,7 @@ test('a slot is not read from its next primaries before they have what it had', 
   }
 });
 
-test('canary: a node that takes no topology, and says that it has', async () => {
+test('canary: a node that falsely claims to have adopted a topology', async () => {
   const findingsWith = async (saboteur: Saboteur) => {
     const { cluster, world } = await new Story(7, [DEFAULT_KEYSPACE], { saboteur }).begin();
     const history = new History();

@@ -1,5 +1,5 @@
-// Slots move on whatever happens to the nodes meanwhile. The simulator draws such faults at random
-// (faults/moves.ts); these are the ones that strike each step.
+// Tests that slot migrations complete despite node failures. The simulator injects such faults at
+// random (faults/moves.ts); these tests hit each migration step deliberately.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,7 +13,7 @@ import { SimWorld } from '../world/sim-host.ts';
 const KEYS = 60;
 const MOVED_MS = 120_000;
 
-test('all nodes lose power in each step of a join, the new one in its first start', async () => {
+test("a join survives power cuts in every step and in the new node's first start", async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3);
   const startAll = async () => {
@@ -59,7 +59,7 @@ test('all nodes lose power in each step of a join, the new one in its first star
   assert.deepEqual(cluster.chronicle.violations, []);
 });
 
-test('a flush also covers what a member wrote that has left', async () => {
+test('a flush also covers the writes of a member that has left', async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 4);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

@@ -1,5 +1,6 @@
-// A disk is replaced by an older copy, taken after a normal stop. The node does not know what it
-// wrote since, and none of its new writes may claim to have seen it, or be taken for one of it.
+// Tests a disk that is replaced by an older backup, taken after a clean stop. The node does not
+// know what it wrote after the backup. None of its new writes may claim to have seen those lost
+// writes, or be mistaken for one of them.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -42,7 +43,7 @@ class Story {
   }
 }
 
-test('a node on an old disk does not cover the writes that it has forgotten', async () => {
+test('a node on an old disk does not supersede the writes that it has lost', async () => {
   const story = new Story();
   const { world, cluster } = story;
   await story.start(...cluster.names);
@@ -53,11 +54,11 @@ test('a node on an old disk does not cover the writes that it has forgotten', as
   await story.start(first);
   await story.put(first, KEY, 'forgotten');
   await world.settle(cluster.stop(first));
-  // Incarnations are numbered by the second.
+  // Let time pass, because incarnation numbers have a resolution of one second.
   await world.runFor(5_000);
   world.node(first).directory.restore(copy);
-  // No other node shows the node what it has forgotten, and its counter passes that of the
-  // forgotten write.
+  // Partition the node so that no primary can send it the lost write, and advance its counter past
+  // the counter of that write.
   world.network.partition([first], others);
   await world.settle(cluster.start(first));
   await story.seenBy(3, first);
@@ -69,7 +70,7 @@ test('a node on an old disk does not cover the writes that it has forgotten', as
   for (const name of others) assert.deepEqual(await story.values(name), ['forgotten', 'new']);
 });
 
-test('if the clock went back too, a write that others take for an old one has failed', async () => {
+test('a write that repeats an old dot after a clock rollback is not acknowledged', async () => {
   const world = new SimWorld(3);
   const cluster = new SimCluster(world, 3, { storage: {}, antiEntropyMs: 3_600_000 });
   const start = async (...names: readonly string[]) => {
@@ -92,7 +93,7 @@ test('if the clock went back too, a write that others take for an old one has fa
   for (const value of ['first', 'second']) assert.equal(await put(value), 'written');
   await world.settle(cluster.stop('n1'));
   world.node('n1').directory.restore(copy);
-  // It begins the same incarnation once more.
+  // Set the clock back so that the node starts the same incarnation again.
   world.node('n1').quartz.setSkew(startedMs - world.nowMs);
   await start('n1');
   assert.equal(await put('lost'), 'indeterminate');

@@ -1,6 +1,5 @@
-// One client asks all nodes in turn, and waits for each answer. Whatever the clocks of the nodes
-// say, however late their messages are, and while one of them is away, it finds what a single node
-// would have told it.
+// One client sends requests to random nodes and waits for each response. The results must equal
+// those of a single node, despite clock skew, message delays and one node being down.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,7 +13,7 @@ const KEYS = 5;
 const NODES_CHANGE_EVERY = 25;
 const LIFE_MS = 20_000;
 
-/** What the client sends, and what that makes of the value before. */
+/** A write that the client sends, and its expected effect on the previous value. */
 interface Step {
   readonly what: string;
   readonly change: Change;
@@ -71,7 +70,7 @@ class Client {
     }
   }
 
-  /** One node stops or crashes, or the one that is away comes back. */
+  /** Stops or crashes one node or, if a node is already down, restarts it. */
   async changeNodes(): Promise<void> {
     const { cluster, world } = this;
     const back = this.#away;
@@ -118,7 +117,7 @@ class Client {
 }
 
 for (const seed of seedsFrom(1, 3)) {
-  test(`each request sees all that were answered before it, seed ${seed}`, async () => {
+  test(`each request sees all previously completed requests, seed ${seed}`, async () => {
     const client = new Client(seed);
     await client.open();
     for (let number = 1; number <= STEPS; number++) {

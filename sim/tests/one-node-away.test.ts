@@ -1,5 +1,6 @@
-// One node of five is down, or has just come back. Fallbacks could count for its writes, but two
-// primaries of each key are there all the time: reads must see all that was acknowledged.
+// Tests a cluster of five in which one node is down or has just restarted. Fallbacks could count
+// towards W in its place, but two primaries of each key are always up, so reads must see every
+// acknowledged write.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -15,7 +16,7 @@ type Three = [string, string, string];
 
 async function withoutLeader() {
   const world = new SimWorld(7);
-  // No comparison of replicas brings what a write has left out.
+  // Anti-entropy is effectively off, so it cannot repair replicas that a write has skipped.
   const cluster = new SimCluster(world, 5, { storage: {}, antiEntropyMs: 600_000 });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   const seeAlive = (count: number) => {
@@ -43,14 +44,17 @@ function put(value: string) {
   return { change: { kind: 'put', value: Buffer.from(value), expiresAt: 0 } } as const;
 }
 
-/** The leader of the key is back, and has heard only the two nodes that are no primaries. */
+/**
+ * Sets up a key whose leader has just restarted and has received messages only from the two nodes
+ * that are not primaries.
+ */
 async function withStartingLeader() {
   const scene = await withoutLeader();
   const { cluster, other, primaries, world, write } = scene;
   const [leader, ...rest] = primaries;
   equal((await write(other, put('first'))).kind, 'ok');
   world.network.partition([leader], rest);
-  // What the others say of those two comes late as well.
+  // Also delay the gossip that other nodes relay about the two remaining primaries.
   for (const name of cluster.names) {
     for (const primary of rest) world.network.setLink(primary, name, LATE);
   }
@@ -60,20 +64,20 @@ async function withStartingLeader() {
   return scene;
 }
 
-test('a node that has just started passes over no primary that it has not heard', async () => {
+test('a starting node does not skip primaries that it has not heard from yet', async () => {
   const { other, primaries, read, write } = await withStartingLeader();
   const outcome = await write(other, { change: { kind: 'delete' } });
   equal(outcome.kind, 'ok');
   for (const name of primaries.slice(1)) equal(await read(name), 'missing');
 });
 
-test('nor does it decide by its own copy that a key is absent', async () => {
+test('a starting node does not decide from its local copy that a key is absent', async () => {
   const { other, read, write } = await withStartingLeader();
   equal((await write(other, { ...put('second'), condition: 'absent' })).kind, 'condition-failed');
   equal(await read(other), 'first');
 });
 
-test('it gives up on primaries that stay silent, and lets fallbacks stand in', async () => {
+test('a starting node gives up on silent primaries and uses fallbacks', async () => {
   const { cluster, other, primaries, world, write } = await withStartingLeader();
   for (const name of primaries.slice(1)) world.network.isolate(name);
   await world.runFor(4_000);
@@ -93,7 +97,7 @@ test('a write waits for the second primary although a fallback is quicker', asyn
   deepEqual(holding.slice(0, 2), [near, far]);
 });
 
-test('but not for long: if that one hangs, the fallback counts', async () => {
+test('a write counts the fallback soon if the second primary hangs', async () => {
   const { primaries, world, write } = await withoutLeader();
   const [, near, far] = primaries;
   world.network.isolate(far);

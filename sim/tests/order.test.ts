@@ -1,5 +1,6 @@
-// If a write begins after another write of the same key was acknowledged, its value wins, whatever
-// the clocks of the coordinators say, and even if its coordinator does not know the first write.
+// If a write begins after another write of the same key was acknowledged, the later write must win,
+// regardless of the coordinators' clocks and even if its coordinator has not received the first
+// write.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -26,7 +27,7 @@ interface Case {
 const SKEWS = isThorough ? [-60_000, 0, 50, 5_000, 59_000, 3_600_000] : [-60_000, 50, 59_000];
 const DELAYS = isThorough ? [1, 20, 400] : [1, 400];
 
-/** R = 1: a delete must read from more replicas than an ordinary read. */
+/** Keyspaces with R = 1, in which a delete must read from more replicas than an ordinary read. */
 const READS_ONE = [{ ...DEFAULT_KEYSPACE, r: 1 }, SIBLINGS_KEYSPACE];
 
 const CASES: readonly Case[] = [
@@ -52,7 +53,7 @@ for (const each of CASES) {
   });
 }
 
-/** Answers other than the value of the second write. */
+/** Runs pairs of writes and returns the reads that did not reflect the second write. */
 async function wrongPairs({ aheadMs, delayMs, steps, keyspaces, number = LATEST }: Case) {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3, { keyspaces });

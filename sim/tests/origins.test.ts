@@ -51,7 +51,7 @@ test('terms order the writes of a keyspace that has been made linearizable', asy
     node('n1').write({ ...AT, change: put('first'), condition: 'absent' }),
   );
   ok(first.kind === 'ok');
-  // The fast path takes no key that an earlier incarnation of the leader has written.
+  // The fast path does not accept a key that an earlier incarnation of the leader has written.
   const author = cluster.writerOf(first.dot);
   const others = cluster.names.filter((name) => name !== author);
   await world.runFor(1_000);

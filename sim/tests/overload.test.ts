@@ -1,5 +1,5 @@
-// A coordinator under overload: which requests it refuses first, which it still serves, and that it
-// recovers afterwards.
+// Tests an overloaded coordinator: which requests it rejects first, which it still serves, and that
+// it recovers afterwards.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -17,7 +17,7 @@ async function started() {
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   // Until the rebuild of a new cluster is complete, writes read first, and so take twice as long.
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
-  /** Sets the minimum delay of answers from the other nodes. */
+  /** Sets the minimum delay of responses from the other nodes. */
   const answerAfter = (delayMsMin: number) => {
     for (const from of ['n2', 'n3']) world.network.setLink(from, 'n1', { delayMsMin });
   };
@@ -54,7 +54,10 @@ class Client {
   }
 }
 
-/** A refusal comes at once; other requests stay in flight. */
+/**
+ * Resolves with the kind of the outcome, or with `refused` for an overload error. Rejections arrive
+ * immediately, while admitted requests stay in flight.
+ */
 async function outcomeOf(request: Promise<unknown>): Promise<string> {
   try {
     return ((await request) as { kind: string }).kind;
@@ -73,7 +76,7 @@ async function isRefused(world: SimWorld, request: Promise<unknown>): Promise<bo
   return outcome === 'refused';
 }
 
-test('scans are refused before reads, reads before writes, and gossip goes on', async () => {
+test('overload rejects scans, then reads, then writes, and gossip continues', async () => {
   const { world, cluster, answerAfter, node } = await started();
   answerAfter(600);
   const client = new Client(node);
@@ -107,7 +110,9 @@ test('scans are refused before reads, reads before writes, and gossip goes on', 
 longTest('where all requests take long more may be under way, as many as needed', async () => {
   const { world, cluster, answerAfter, node } = await started();
   const client = new Client(node);
-  /** Begins `count` requests every 50 ms. */
+  /**
+   * Starts `writes` requests every 50 ms for `rounds` rounds, and returns the admission metrics.
+   */
   const rush = async (writes: number, rounds: number) => {
     for (let i = 0; i < rounds; i++) {
       client.begin(writes);
@@ -136,7 +141,8 @@ longTest('where all requests take long more may be under way, as many as needed'
 longTest('edits that create large values wait for each other, and nothing is refused', async () => {
   const { world, node } = await started();
   const client = new Client(node);
-  // Together they count as 80 MB, more than admission control lets writes carry.
+  // Together, these updates count as 80 MB, which exceeds the admission limit for write bytes in
+  // flight.
   const words = [Buffer.from('8000000'), Buffer.from('1')];
   const change = { kind: 'edit', name: 'set-bit', words } as const;
   const setBit = async () => node.write({ keyspace: LATEST, key: Buffer.from('filter'), change });

@@ -1,5 +1,5 @@
-// Pipelines only, in thousands, on clusters whose clocks jump and whose links are slow or cut, and
-// whose nodes crash. They reach the rare cases of batches much sooner than the mixed load of
+// Runs thousands of pipelines, and no other load, on clusters with clock jumps, slow or cut links
+// and node crashes. This reaches the rare cases of batching much sooner than the mixed load of
 // scenario.ts.
 
 import assert from 'node:assert/strict';
@@ -14,7 +14,10 @@ import { SimWorld } from '../world/sim-host.ts';
 const CLIENTS = 6;
 const PIPELINES = 200;
 
-/** Sets a clock, slows down a link, and now and then crashes a node or cuts a link for a while. */
+/**
+ * Repeatedly skews a clock and slows a link, and occasionally crashes a node or cuts a link for a
+ * while. Returns a function that stops the faults.
+ */
 function disturb(world: SimWorld, cluster: SimCluster): () => void {
   const random = world.random.fork('faults');
   let isOver = false;
@@ -48,7 +51,7 @@ const RUNS = [
 ];
 
 for (const { seed, nodes } of RUNS) {
-  test(`pipelines read what they wrote, and nothing that was replaced: seed ${seed}`, async () => {
+  test(`pipelines read their own writes and no replaced values: seed ${seed}`, async () => {
     const world = new SimWorld(seed);
     const cluster = new SimCluster(world, nodes, { storage: {} });
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

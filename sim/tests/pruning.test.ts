@@ -11,7 +11,8 @@ const key = Buffer.from('k');
 
 async function startedCluster(saboteur?: Saboteur, seed = 1): Promise<[SimWorld, SimCluster]> {
   const world = new SimWorld(seed);
-  // No other node shows a node what it has forgotten before it writes again.
+  // Anti-entropy is effectively off, so a node cannot recover its lost writes from peers before it
+  // writes again.
   const options = { antiEntropyMs: 1e9 };
   const cluster = new SimCluster(
     world,
@@ -38,7 +39,7 @@ async function crashAndRestart(world: SimWorld, cluster: SimCluster, name: strin
   await allTogether(world, cluster);
 }
 
-/** The value of the key, and the number of actors in its context. */
+/** Writes the value and returns the number of actors in the resulting context. */
 async function written(world: SimWorld, node: Node, value: string, w?: number): Promise<number> {
   const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
   const outcome = await world.settle(node.write({ keyspace: SIBLINGS, key, change, w }), 5_000);
@@ -59,7 +60,7 @@ async function valuesOn(world: SimWorld, cluster: SimCluster) {
   return found;
 }
 
-test('a key that outlives many crashes of its coordinators keeps a short context', async () => {
+test('a key keeps a short context across many crashes of its coordinators', async () => {
   const [world, cluster] = await startedCluster();
   let longest = 0;
   for (let i = 0; i < 24; i++) {
@@ -75,7 +76,7 @@ test('a key that outlives many crashes of its coordinators keeps a short context
   );
 });
 
-test('while a primary is away a context grows; the first write after closes it', async () => {
+test('a context grows while a primary is down and is closed after it returns', async () => {
   const [world, cluster] = await startedCluster();
   await written(world, cluster.node('n3') as Node, 'before');
   cluster.crash('n3');
@@ -96,26 +97,29 @@ test('while a primary is away a context grows; the first write after closes it',
   assert.deepEqual(await valuesOn(world, cluster), Array(3).fill([['after'], 3]));
 });
 
-/** The final value, if n3 has lost in a crash what the others had acknowledged for it. */
+/**
+ * Returns the final values after n3 has lost, in a crash, its own write that the other nodes had
+ * acknowledged.
+ */
 async function valuesAfterForgetting(saboteur?: Saboteur): Promise<string[]> {
-  // With this seed n3 loses in the crash what it had not synced.
+  // With this seed, the crash makes n3 lose its unsynced data.
   const [world, cluster] = await startedCluster(saboteur, 2);
   await written(world, cluster.node('n3') as Node, 'first');
   world.node('n3').directory.setPace({ syncMs: 1e9 });
   await written(world, cluster.node('n3') as Node, 'forgotten');
   world.node('n3').directory.setPace({ syncMs: 1 });
   await crashAndRestart(world, cluster, 'n3');
-  // Writes with the context of one copy. With that of a read quorum, the write would replace the
-  // value that n3 has forgotten.
+  // Write with W = 1, so that the context comes from the local copy only. With the context of a
+  // read quorum, the write would replace the value that n3 has lost.
   await written(world, cluster.node('n3') as Node, 'second life', 1);
   const node = cluster.node('n1') as Node;
   const read = await world.settle(node.get({ keyspace: SIBLINGS, key, r: 3 }), 5_000);
   return read.kind === 'found' ? read.values.map(({ value }) => `${value}`).sort() : [];
 }
 
-test('no incarnation is closed while only other primaries know a write of it', async () => {
+test('an incarnation stays open while only other primaries have one of its writes', async () => {
   assert.deepEqual(await valuesAfterForgetting(), ['forgotten', 'second life']);
-  // The canary: without the comparison of contexts an acknowledged write is lost.
+  // Canary: without the comparison of contexts, an acknowledged write is lost.
   assert.deepEqual(await valuesAfterForgetting(hidingContexts), ['second life']);
 });
 

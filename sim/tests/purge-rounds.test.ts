@@ -1,4 +1,5 @@
-// What purge rounds cost, and what they must not conclude from digests (replication/tombstone-gc).
+// Tests the cost of purge rounds, and that they draw no unsafe conclusions from digests
+// (replication/tombstone-gc).
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -20,7 +21,7 @@ class Story {
   readonly cluster: SimCluster;
   /** The kinds of all requests that have arrived at any node. */
   requests: Request['kind'][] = [];
-  /** May replace a request that arrives at the node `name`. */
+  /** Hook that may replace a request when it arrives at the node `name`. */
   intercept: (request: Request, name: string) => Request | undefined = () => undefined;
 
   constructor(nodes: number, options: ClusterOptions) {
@@ -101,23 +102,26 @@ function carries(request: Request, key: string): boolean {
   return request.kind === 'store-copy' && `${request.key}` === key;
 }
 
-/** A request with a copy of the key is acknowledged, and stores nothing. */
+/**
+ * If the request carries a copy of the key, returns a replacement that is acknowledged but stores
+ * nothing.
+ */
 function losing(request: Request, key: string): Request | undefined {
   if (!carries(request, key)) return undefined;
   if (request.kind === 'store-many') return { ...request, items: Buffer.alloc(0) };
   return { ...(request as StoreRequest), object: encodeObject(EMPTY_OBJECT) };
 }
 
-test('the dead keys of many slots share a few rounds, and then nothing happens', async () => {
+test('dead keys of many slots are purged in a few rounds, then purging is idle', async () => {
   const story = await Story.begin(NO_ANTI_ENTROPY);
   const keys = keysOf('key', 150);
   await story.write('n1', keys, put('v'));
   await story.write('n1', keys, DELETE);
   await story.untilPurged();
   deepEqual(story.counters('erased'), [150, 150, 150]);
-  // Each of three leaders asks two other nodes, for one or two sets of due slots.
+  // Each of the three leaders sends requests to two other nodes, for one or two sets of due slots.
   ok(story.count('open-purge') <= 12, `${story.count('open-purge')} openings`);
-  // The marks of the slots are removed later.
+  // Wait for the slots' purge markers, which are removed later.
   await story.world.runFor(3_000);
   const written = () =>
     story.cluster.running().map((node) => node.metrics().engine.logBytesWritten);
@@ -127,7 +131,7 @@ test('the dead keys of many slots share a few rounds, and then nothing happens',
   deepEqual([written(), story.count('open-purge', 'snapshot-digests')], [before, 0]);
 });
 
-test('a slot that is written all the time is purged and compared without being read', async () => {
+test('a constantly written slot is purged and compared without a scan', async () => {
   const story = await Story.begin();
   await story.write('n1', keysOf('{k}', 100), put('v'));
   story.world.network.setQuality({ delayMsMin: 15, delayMsMean: 10 });
@@ -150,7 +154,7 @@ test('a slot that is written all the time is purged and compared without being r
   equal(story.count('compare-keys', 'compare-buckets', 'list-slots'), 0);
 });
 
-test('a watermark does not cover a write that a primary lacks', async () => {
+test('a watermark does not cover a write that a primary is missing', async () => {
   const story = await Story.begin(NO_ANTI_ENTROPY);
   story.intercept = (request, name) => (name === 'n3' ? losing(request, '{k}kept') : undefined);
   for (const key of ['{k}kept', '{k}dead']) await story.write('n1', [key], put('v'));
@@ -164,7 +168,8 @@ test('a watermark does not cover a write that a primary lacks', async () => {
 test('a key that changes during a round is exchanged before the watermark covers it', async () => {
   const story = await Story.begin(NO_ANTI_ENTROPY);
   let isLosing = true;
-  // n2 leads the rounds of the slot, and has taken its snapshot when it asks n3.
+  // n2 leads the slot's purge rounds and has already taken its snapshot when its request reaches
+  // n3.
   story.intercept = (request, name) => {
     if (name !== 'n3' || !isLosing) return undefined;
     if (request.kind === 'snapshot-digests') {
@@ -180,7 +185,7 @@ test('a key that changes during a round is exchanged before the watermark covers
   deepEqual(await story.values('{k}kept'), ['first', 'second']);
 });
 
-test('a write that is in flight while a round ends does not make the next round scan', async () => {
+test('a write in flight at the end of a round does not make the next round scan', async () => {
   const story = await Story.begin(NO_ANTI_ENTROPY);
   await story.write('n1', ['{k}first', '{k}second'], put('v'));
   let late: Request | undefined;
@@ -192,7 +197,7 @@ test('a write that is in flight while a round ends does not make the next round 
     if (name !== 'n3') return undefined;
     if (carries(request, '{k}carrier')) return late;
     if (!carries(request, '{k}late') || late !== undefined) return undefined;
-    // The frame of a batch is used again.
+    // Copy the items, because the buffer of a batch frame is reused.
     late =
       request.kind === 'store-many' ? { ...request, items: Buffer.from(request.items) } : request;
     return losing(request, '{k}late');
@@ -208,7 +213,7 @@ test('a write that is in flight while a round ends does not make the next round 
   equal(story.count('compare-keys'), 0);
 });
 
-test('keys that the index has no room for, or lost in a restart, are found by sweeps', async () => {
+test('sweeps find dead keys that overflowed the index or were lost in a restart', async () => {
   // The index gets a sixteenth of the memory.
   const story = await Story.begin({ ...NO_ANTI_ENTROPY, storage: { memoryBytes: 16 * 1024 } });
   const expiresAt = (story.cluster.node('n1') as Node).wallMs() + 500;

@@ -1,5 +1,5 @@
-// Clients race for pairs of keys (MSETNX): whoever gets a pair has both keys of it, and nobody has
-// one alone, whatever crashes.
+// Clients race for pairs of keys with MSETNX. Despite crashes, a winner must own both keys of its
+// pair, and no client may own only one key.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -35,7 +35,7 @@ for (const seed of seedsFrom(1, 3)) {
       unknown.delete(String(value));
       if (outcome?.kind === 'ok') won.add(String(value));
     });
-    // Clients of a node that crashes never hear from it.
+    // Clients of the crashed node never get a response.
     const hearing = racing.filter((_, client) => seed % 2 === 1 || client % 3 !== 1);
     await world.runUntil(() => won.size >= 3);
     if (seed % 2 === 0) cluster.crash('n2');

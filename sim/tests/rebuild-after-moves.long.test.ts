@@ -1,6 +1,6 @@
-// A node loses its disk after its slots have moved. It starts again by the configured members, as
-// if nothing had ever moved, and hears only then where the slots are. Until it has all that the
-// present holders have, it votes in no read.
+// Tests a node that loses its disk after its slots have migrated. It restarts with the configured
+// initial members, as if nothing had moved, and only then learns the current topology. It must not
+// count towards any read quorum until it has all the data of the current replicas.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -16,10 +16,13 @@ import { SimWorld } from '../world/sim-host.ts';
 const STRICT = { ...DEFAULT_KEYSPACE, isSloppy: false };
 const FIRST = ['n1', 'n2', 'n3'];
 const JOINING = ['n4', 'n5', 'n6'];
-/** In every frame with a topology that has this member, and in no other. */
+/** A string that occurs in exactly those frames that carry a topology with member n6. */
 const IN_TOPOLOGIES = 'n6:9000';
 
-/** Six nodes, and a key that only the first of its primaries had before the last three joined. */
+/**
+ * Grows a cluster from three to six nodes, and picks a key of which only the first primary is an
+ * original node.
+ */
 async function moved({ number }: Keyspace) {
   const world = new SimWorld(1);
   const told = { isUntold: false };
@@ -74,13 +77,14 @@ async function moved({ number }: Keyspace) {
 
 interface Course {
   readonly keyspace: Keyspace;
-  /** For so long after its start nobody can tell the node where the slots are. */
+  /** Time after the node's start during which frames with the current topology are dropped. */
   readonly isUntoldMs?: number;
 }
 
 /**
- * A write is acknowledged by two of three primaries. One of them loses its disk, and the other one
- * is down. Returns what the two that are left say of it, and then what all three say.
+ * Two of three primaries acknowledge a write. Then one of the two loses its disk and the other goes
+ * down. Returns the read results from the two running primaries, and then from all three after
+ * recovery.
  */
 async function afterLoss({ keyspace, isUntoldMs = 0 }: Course): Promise<string[][]> {
   const { cluster, late, lost, other, read, told, world, write } = await moved(keyspace);
@@ -111,16 +115,16 @@ const EXPECTED = [
 ];
 
 for (const keyspace of [STRICT, LINEAR]) {
-  test(`no quorum forgets what a lost disk had: ${keyspace.name}`, async () => {
+  test(`no quorum loses a write that was on a lost disk: ${keyspace.name}`, async () => {
     deepEqual(await afterLoss({ keyspace }), EXPECTED);
   });
 }
 
-test('the same if the node hears late where the slots are', async () => {
+test('no write is lost if the wiped node learns the current topology late', async () => {
   deepEqual(await afterLoss({ keyspace: STRICT, isUntoldMs: 8_000 }), EXPECTED);
 });
 
-test('whoever asks through the node meanwhile finds what the others have', async () => {
+test('reads find the key while a wiped node is restarting', async () => {
   const { cluster, lost, read, world, write } = await moved(STRICT);
   await write();
   await world.runFor(1_000);
@@ -139,7 +143,10 @@ test('whoever asks through the node meanwhile finds what the others have', async
   await world.settle(cluster.closeAll());
 });
 
-/** n1 runs on its disk from before the moves, and knows none of the nodes that hold the key. */
+/**
+ * Restarts n1 on its disk from before the migrations, so that it knows none of the key's current
+ * replicas.
+ */
 async function behind() {
   const { cluster, keys, oldDisk, told, world } = await moved(STRICT);
   const { number: keyspace } = STRICT;
@@ -166,14 +173,14 @@ test('a node on an old disk does not miss keys whose slots have moved since', as
   await world.settle(cluster.closeAll());
 });
 
-test('nor does it say that a keyspace is flushed, without the members that have come', async () => {
+test('a node on an old disk confirms no flush without the newer members', async () => {
   const { cluster, keyspace, world } = await behind();
   await world.runUntil(() => FIRST.every((name) => cluster.wouldAsk('n1', name)));
   equal(await world.settle((cluster.node('n1') as Node).flush(keyspace)), false);
   await world.settle(cluster.closeAll());
 });
 
-test('the flush of another node holds there for their writes as well', async () => {
+test("another node's flush covers newer members' writes on an old disk too", async () => {
   const { cluster, dot, key, keyspace, world } = await behind();
   await world.runUntil(() => cluster.wouldAsk('n2', 'n1'));
   equal(await world.settle((cluster.node('n2') as Node).flush(keyspace)), true);

@@ -1,6 +1,6 @@
-// A node that lost its disk has forgotten writes that it had acknowledged. Until it is rebuilt, its
-// missing keys do not count as answers, and its values do not prove that there is nothing newer
-// (replication/rebuild).
+// A node that lost its disk has lost writes that it had acknowledged. Until the node is rebuilt, a
+// miss on it does not count towards a read quorum, and its values do not prove that no newer
+// version exists (replication/rebuild).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,7 +11,7 @@ import { hidingRebuild } from '../oracles/canaries.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-/** Interval of periodic comparisons: so long that they run only for rebuilds. */
+/** The anti-entropy interval, which is so long that comparisons run only for rebuilds. */
 const HOUR_MS = 3_600_000;
 
 class Story {
@@ -42,7 +42,7 @@ class Story {
     await this.world.runUntil(() => this.cluster.isRebuilt(), 60_000);
   }
 
-  /** Only these two nodes reach each other. */
+  /** Partitions the network so that these two nodes reach only each other. */
   async together(one: string, other: string): Promise<void> {
     this.world.network.healAll();
     const rest = this.cluster.names.filter((name) => name !== one && name !== other);
@@ -62,7 +62,7 @@ class Story {
     return (await this.world.settle(this.node(name).write(request), 5_000)).kind;
   }
 
-  /** The value, or the kind of the outcome. */
+  /** Reads the key and returns its value or, if there is none, the kind of the outcome. */
   async read(name: string, r: number, key = 'k'): Promise<string> {
     const request = { keyspace: LATEST, key: Buffer.from(key), r };
     const read = await this.world.settle(this.node(name).get(request), 5_000);
@@ -70,7 +70,9 @@ class Story {
   }
 }
 
-/** The answer to a plain read of `k`: the value, or the kind of the outcome. */
+/**
+ * Reads `k` on the fast path and returns its value or, if there is none, the kind of the outcome.
+ */
 async function readPlain(story: Story, name: string): Promise<string> {
   const pipeline = new PlainPipeline(story.node(name));
   assert.ok(pipeline.get(LATEST, 'k'), 'the read travels in a batch');
@@ -81,7 +83,8 @@ async function readPlain(story: Story, name: string): Promise<string> {
 }
 
 /**
- * `before` is on all nodes, and `new` on n1 and n2 only. Then n2 loses its disk, and n1 is down.
+ * Writes `before` to all nodes and `new` only to n1 and n2. Then wipes the disk of n2 while n1 is
+ * unreachable.
  */
 async function afterLoss(before: string | undefined, saboteur?: Saboteur): Promise<Story> {
   const story = await new Story(saboteur).begin();
@@ -95,7 +98,7 @@ async function afterLoss(before: string | undefined, saboteur?: Saboteur): Promi
 
 for (const before of [undefined, 'old']) {
   const stale = before ?? 'missing';
-  test(`a disk is lost after an acknowledged write: no quorum says ${stale}`, async () => {
+  test(`no quorum returns ${stale} after a disk with an acknowledged write is lost`, async () => {
     const story = await afterLoss(before);
     for (const name of ['n2', 'n3']) assert.equal(await story.read(name, 2), 'no-answer');
     assert.equal(await readPlain(story, 'n3'), 'no-answer');
@@ -104,13 +107,13 @@ for (const before of [undefined, 'old']) {
     await story.rebuilt();
     await story.together('n2', 'n3');
     for (const name of ['n2', 'n3']) assert.equal(await story.read(name, 2), 'new');
-    // The canary: a node that does not say that it is being rebuilt.
+    // Canary: a node that hides that it is being rebuilt causes a stale read.
     const broken = await afterLoss(before, hidingRebuild);
     assert.equal(await broken.read('n3', 2), stale);
   });
 }
 
-test('conditions that no quorum can check are refused; plain writes count', async () => {
+test('conditional writes are rejected without a read quorum; blind writes work', async () => {
   const story = await afterLoss(undefined);
   assert.equal(await story.put('n3', 'first', { condition: 'absent' }), 'not-applied');
   assert.equal(await story.put('n2', 'newer', { w: 2 }), 'ok');
@@ -119,7 +122,7 @@ test('conditions that no quorum can check are refused; plain writes count', asyn
   assert.equal(await story.read('n1', 2), 'newer');
 });
 
-test('where siblings are kept, a put stands beside what only an absent node has', async () => {
+test('a put becomes a sibling of a value that only an unreachable node has', async () => {
   const story = await new Story().begin();
   const siblings = { keyspace: SIBLINGS } as const;
   const values = async () => {
@@ -170,7 +173,7 @@ test('a node that was killed or restarted needs no rebuild', async () => {
   assert.equal(await story.read('n2', 2, 'other'), 'missing');
 });
 
-test('rebuilding goes on after a crash', async () => {
+test('a rebuild resumes after a crash', async () => {
   const story = await afterLoss(undefined);
   story.cluster.crash('n2');
   await story.start('n2');
@@ -192,7 +195,7 @@ test('a new cluster serves at once, even before its last node starts', async () 
   await story.rebuilt();
 });
 
-test('a node whose directory went back in time votes in no read once that is noticed', async () => {
+test('a node counts for no read quorum once its disk rollback is detected', async () => {
   const story = await new Story().begin();
   await story.world.settle(story.cluster.stop('n3'));
   const backup = story.world.node('n3').directory.backup();
@@ -204,7 +207,7 @@ test('a node whose directory went back in time votes in no read once that is not
   await story.world.settle(story.cluster.stop('n3'));
   story.world.node('n3').directory.restore(backup);
   await story.start('n3');
-  // n1 knows a later incarnation of the node than the node itself.
+  // n1 knows a later incarnation of n3 than n3 itself does.
   assert.equal(await story.put('n3', 'w', { key: Buffer.from('b') }), 'ok');
   await story.together('n2', 'n3');
   assert.equal(await story.read('n2', 2, 'a'), 'no-answer');

@@ -33,7 +33,10 @@ test('a transaction whose leader loses its disk after the intent is indeterminat
   equal((await world.settle(transact(leader, 'new'))).kind, 'indeterminate');
 });
 
-/** Node n1 has restarted, so it has no terms, and all its tables are damaged. */
+/**
+ * Starts a cluster in which n1 has restarted, so that it leads no slots, and all its tables are
+ * corrupt.
+ */
 async function withDamagedTables(keys: readonly Buffer[]) {
   const setting = await started({ storage: TINY_STORAGE });
   const { cluster, node, world } = setting;
@@ -48,9 +51,10 @@ async function withDamagedTables(keys: readonly Buffer[]) {
   return setting;
 }
 
-test('a node that drops a damaged slot while it claims it does not answer from it', async () => {
+test('a node serves no reads from a corrupt slot that it drops while claiming it', async () => {
   const keys = Array.from({ length: 30 }, (_, n) => Buffer.from(`key ${n}`));
-  // A first run finds the moment of the drop, which the second run repeats.
+  // A trial run finds the time of the drop, so that the identical second run can send reads at that
+  // time.
   const trial = await withDamagedTables(keys);
   await trial.world.runUntil(() => trial.node('n1').metrics().damagedSlotsDropped > 0, 60_000);
   const { node, world } = await withDamagedTables(keys);

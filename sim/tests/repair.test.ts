@@ -1,5 +1,5 @@
-// Repairs on request: they find differences without waiting for the next comparison, and report
-// their progress and the nodes that they could not reach.
+// Tests on-demand repairs. They find differences without waiting for the next anti-entropy round,
+// and report their progress and the nodes that they could not reach.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -26,7 +26,7 @@ class Story {
     await this.world.runFor(2_000);
   }
 
-  /** Gives n3 the disk from before the keys were written. */
+  /** Writes the keys, and then restores the disk of n3 to its state before the writes. */
   async behind(): Promise<this> {
     for (const name of this.cluster.names) await this.start(name);
     await this.world.settle(this.cluster.stop('n3'));

@@ -1,5 +1,5 @@
-// A leader of a linearizable keyspace is replaced while it writes. What it has acknowledged, and
-// what anybody has read, stays so.
+// Tests a leader of a linearizable keyspace that is replaced while it writes. Acknowledged writes
+// and values that a client has read must not be undone.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 
 const OTHER_KEY = Buffer.from('{slot}other');
 
-test('a read does not show a write that the leader alone has', async () => {
+test('a read does not return a write that only the leader has', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next } = await rolesIn(setting);
@@ -26,7 +26,7 @@ test('a read does not show a write that the leader alone has', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a frozen leader writes nothing while the next one learns what a key is', async () => {
+test('a frozen leader cannot commit while its successor recovers a key', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
@@ -35,7 +35,7 @@ test('a frozen leader writes nothing while the next one learns what a key is', a
   await world.runFor(3_000);
   const second = await leaderFor(setting, next, OTHER_KEY);
   const third = second === next ? last : next;
-  // What the second leader has learned from the third node takes a while to get back there.
+  // Delay the second leader's write-back of the recovered value to the third node.
   network.partition([leader], [second]);
   network.onFrame = (from, to, frame) => {
     const isLate = from === second && to === third && frame.includes('first');
@@ -50,7 +50,7 @@ test('a frozen leader writes nothing while the next one learns what a key is', a
   await world.settle(cluster.closeAll());
 });
 
-test('what a read has not shown of a lost write never appears', async () => {
+test('a lost write that a read did not return never appears later', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
@@ -61,7 +61,8 @@ test('what a read has not shown of a lost write never appears', async () => {
   equal((await world.settle(node(leader).write(put(KEY, 'second')))).kind, 'indeterminate');
   await world.runFor(3_000);
   network.onFrame = undefined;
-  // The others do not know yet that it is back, but it tells them what it has.
+  // The other nodes do not know yet that the old leader is back, but it already sends them its
+  // data.
   network.rejoin(leader);
   equal(await world.settle(textOf(node(next))), 'first');
   for (let i = 0; i < 20; i++) {
@@ -71,7 +72,7 @@ test('what a read has not shown of a lost write never appears', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a frozen leader asks whether it still leads before it says what a key is', async () => {
+test('a resumed leader confirms its leadership before it serves a read', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next } = await rolesIn(setting);
@@ -94,7 +95,7 @@ test('a frozen leader asks whether it still leads before it says what a key is',
   await world.settle(cluster.closeAll());
 });
 
-test('a node that has lost its disk helps nobody to lead', async () => {
+test('a node that lost its disk does not count in a leader election', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next, last } = await rolesIn(setting);

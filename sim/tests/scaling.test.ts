@@ -1,5 +1,5 @@
-// Whoever is cut off from the others takes itself for the steward. It may not order machines: it
-// would stop those of members that it never met.
+// A node that is cut off from the cluster considers itself the controller. It must not scale the
+// machines, because it would stop the machines of members that it does not know.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,7 +7,10 @@ import type { Machines, MachineTarget } from '../../src/node/control/machines.ts
 import { SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-/** Notes what it is asked for, and whether the node that asks knows the latest. */
+/**
+ * A fake machine provider that records each scaling request, and whether the requesting node had
+ * the latest topology.
+ */
 class Notes implements Machines {
   readonly problem = undefined;
   asked: { readonly target: MachineTarget; readonly isLatest: boolean }[] = [];
@@ -24,7 +27,7 @@ class Notes implements Machines {
   async close(): Promise<void> {}
 }
 
-test('a node that is cut off does not know which machines there should be', async () => {
+test('an isolated node cannot confirm which machines should exist', async () => {
   const world = new SimWorld(1);
   const machines = new Notes();
   const rules = { min: 3, max: 9, upAfterMs: 60_000, downAfterMs: 600_000 };

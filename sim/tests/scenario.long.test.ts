@@ -1,6 +1,6 @@
-// Tests the tests: each bug that the product once had must still fail the test that stands for it,
-// and the oracles must catch the mutants that are cheap to hunt. Whole clusters under faults also
-// run on more seeds than in scenario.test.ts. The release suite has all mutants and canaries.
+// Tests the tests: each past bug of the product must still fail its regression test, and the
+// oracles must catch the mutants that are cheap to detect. This file also runs whole clusters under
+// faults on more seeds than scenario.test.ts. The release suite runs all mutants and canaries.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -37,7 +37,7 @@ describe('the simulator', { concurrency: true }, () => {
   });
 
   describe('in this process', { concurrency: false }, () => {
-    it(`${FRESH_SEEDS} seeds of crashes, partitions, bad disks keep every promise`, async () => {
+    it(`${FRESH_SEEDS} seeds with crashes, partitions and bad disks pass`, async () => {
       let acknowledged = 0;
       for (let seed = 10_001; seed <= 10_000 + FRESH_SEEDS; seed++) {
         const report = await runScenario(seed);

@@ -4,16 +4,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runScenario } from '../runs/scenario.ts';
 
-/** Members come and go in the first one. */
+/** The first seed includes membership changes. */
 const SEEDS = [2, 3];
 
-/** Enough to reach each kind of event. */
+/** A short run that is still long enough to produce every kind of event. */
 const BRIEF = {
   load: { clients: 1, sessions: 1, pipelines: 1, operations: [5, 10] },
   faultProfile: { hasMoves: false },
 } as const;
 
-test(`${SEEDS.length} seeds of crashes, partitions, bad disks keep every promise`, async () => {
+test(`${SEEDS.length} seeds with crashes, partitions and bad disks pass`, async () => {
   let acknowledged = 0;
   for (const seed of SEEDS) {
     const report = await runScenario(seed);
@@ -23,7 +23,7 @@ test(`${SEEDS.length} seeds of crashes, partitions, bad disks keep every promise
   assert.ok(acknowledged > 50 * SEEDS.length, `only ${acknowledged} writes were acknowledged`);
 });
 
-test('the same seed gives the same run, event by event, and another seed another', async () => {
+test('the same seed gives an identical run, and another seed a different run', async () => {
   const hashOf = async (seed: number) => (await runScenario(seed, BRIEF)).hash;
   const hash = await hashOf(1);
   assert.equal(await hashOf(1), hash);

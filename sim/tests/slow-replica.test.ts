@@ -1,5 +1,6 @@
-// One of three replicas freezes or answers late. Reads on another node are hardly slower, send few
-// additional requests to the third replica, and use the slow one again when it has recovered.
+// Tests a cluster in which one of three replicas freezes or responds late. Reads on another node
+// must be barely slower, send few extra requests to the remaining replica, and use the slow replica
+// again once it has recovered.
 
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,11 +9,14 @@ import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const READS = 400;
-/** Two round trips of the simulated network, with its tail, and the delay of a hedge. */
+/**
+ * Latency limit for normal reads: two network round trips including tail latency, plus the hedge
+ * delay.
+ */
 const QUICK_MS = 10;
-/** Limit for reads that were in flight, or began before the trouble was detected. */
+/** Latency limit for reads that were in flight or started before the fault was detected. */
 const FIRST_MS = 80;
-/** Limit until reads leave the slow replica out. */
+/** Maximum time until reads avoid the slow replica. */
 const DETECTION_MS = 120;
 
 interface Trouble {
@@ -34,7 +38,10 @@ const TROUBLES: readonly Trouble[] = [
   },
 ];
 
-/** For each read: its duration, its start, and whether n3 answered it. */
+/**
+ * Runs a series of reads and returns, for each read, its start time, its duration and whether n3
+ * served it.
+ */
 async function readMany(world: SimWorld, node: Node) {
   const third = node.cluster.status().members.find(({ name }) => name === 'n3')?.id;
   const reads = [];
@@ -52,7 +59,7 @@ async function readMany(world: SimWorld, node: Node) {
 }
 
 for (const { what, begin, end } of TROUBLES) {
-  test(`a replica ${what}: reads leave it out, and come back to it`, async () => {
+  test(`a replica ${what}: reads avoid it until it recovers`, async () => {
     const world = new SimWorld(7);
     const cluster = new SimCluster(world, 3);
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

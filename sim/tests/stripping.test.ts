@@ -1,5 +1,5 @@
-// Nodes remove expired values on their own. That must free the disk while a replica is down, and
-// change nothing that clients see.
+// Tests that each node strips expired values independently. Stripping must free disk space while a
+// replica is down, and must not change anything that clients see.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -42,7 +42,7 @@ class Scene {
     for (const key of KEYS) await this.write(key, { kind: 'put', value, expiresAt });
   }
 
-  /** The keys that a read through the node finds, each with a whole value. */
+  /** Returns the keys that reads through the node find, and asserts that each value is complete. */
   async found(name: string): Promise<string[]> {
     const found: string[] = [];
     for (const key of KEYS) {
@@ -60,7 +60,7 @@ class Scene {
   }
 }
 
-test('values go while a replica is down, and its older copies do not come back', async () => {
+test('values are stripped while a replica is down; its old copies do not return', async () => {
   const scene = await Scene.started();
   const { cluster, world } = scene;
   await scene.putAll('old', 0);

@@ -1,5 +1,6 @@
-// Requests while their slots get other first primaries, of which nodes learn one after the other:
-// SET NX is granted once, and whoever learns of it late still finds who takes what it forwards.
+// Tests requests to slots whose first primary (the leader) changes, while nodes learn of the change
+// at different times. SET NX must succeed exactly once, and a node that learns late must still find
+// a node that accepts its forwarded requests.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -19,11 +20,11 @@ const SINGLE: Keyspace = {
   name: 'single',
   n: 1,
 };
-/** How much longer than others some nodes wait for a topology. */
+/** Extra delay with which some nodes receive a new topology. */
 const LATE_MS = 100;
 const SLOW_MS = 20;
 
-test('SET NX is granted once while two nodes each take themselves for the first', async () => {
+test('SET NX succeeds once while two nodes each consider themselves the leader', async () => {
   const { world, cluster, first } = await growing(1);
   const late = cluster.names.find((name) => name !== first) as string;
   const [former, next] = [late, 'n4'].map((name) => cluster.node(name) as Node) as [Node, Node];
@@ -41,7 +42,7 @@ test('SET NX is granted once while two nodes each take themselves for the first'
   for (const pair of outcomes) assert.deepEqual(pair.sort(), ['condition-failed', 'ok']);
 });
 
-test('SET NX is granted once while only one node knows who is the first', async () => {
+test('SET NX succeeds once while only one node knows the new leader', async () => {
   const { world, cluster, first } = await growing(2);
   const steward = cluster.node(first) as Node;
   delay(world, cluster, (from) => from === first);
@@ -64,7 +65,7 @@ test('SET NX is granted once while only one node knows who is the first', async 
   }
 });
 
-test('SET NX is granted once while a primary is asked that is to lead next', async () => {
+test('SET NX succeeds once if it reaches the primary that will lead next', async () => {
   const { world, cluster, first } = await started(3, 4);
   const leaving = cluster.names.findLast((name) => name !== first) as string;
   const leave = (known: AgreedTopology) => {
@@ -73,7 +74,7 @@ test('SET NX is granted once while a primary is asked that is to lead next', asy
   await world.settle(cluster.change(leave));
   const [steward, leader] = [first, leaving].map((name) => cluster.node(name)) as [Node, Node];
   delay(world, cluster, (from) => from === first);
-  // So slow that two nodes can decide at the same time.
+  // Slow the other links enough that two nodes can decide concurrently.
   delay(world, cluster, (from) => from !== first, SLOW_MS);
   const contested = () => {
     return KEYS.filter((key) => {
@@ -91,7 +92,7 @@ test('SET NX is granted once while a primary is asked that is to lead next', asy
   }
 });
 
-test('SET NX is granted once if a move is cancelled that has just changed its leader', async () => {
+test('SET NX succeeds once if a migration is cancelled after the leader changed', async () => {
   const { world, cluster, first } = await growing(1);
   const late = cluster.names.find((name) => name !== first) as string;
   const names = [first, late, 'n4'];
@@ -114,7 +115,7 @@ test('SET NX is granted once if a move is cancelled that has just changed its le
   await world.settle(cancelling, 20_000);
 });
 
-test('who counts while a slot gets another leader misses no acknowledged write', async () => {
+test('an increment during a leader change misses no acknowledged write', async () => {
   const { world, cluster, first } = await growing(1);
   const late = cluster.names.find((name) => name !== first) as string;
   const [steward, former] = [first, late].map((name) => cluster.node(name)) as [Node, Node];
@@ -130,7 +131,7 @@ test('who counts while a slot gets another leader misses no acknowledged write',
   await world.settle(Promise.all(keys.map(async (key) => put(former, key, '5'))));
   delay(world, cluster, (from, to) => from === late || to === late, SLOW_MS);
   await world.runUntil(isAt(steward, SWITCHING), 60_000);
-  // The next values reach neither the former leader nor the next one.
+  // The next values reach neither the former leader nor its successor.
   world.network.onFrame = (from, to, frame) => {
     const isLost = from !== late && [late, 'n4'].includes(to) && frame.includes('key-');
     const delayMsMin = [from, to].includes(late) ? SLOW_MS : 0;
@@ -150,7 +151,7 @@ test('who counts while a slot gets another leader misses no acknowledged write',
   assert.deepEqual([...new Set(await world.settle(Promise.all(before), 20_000))], ['10']);
 });
 
-test('who learns late that slots have moved is refused nothing', async () => {
+test('a node that learns late of a migration has no request rejected', async () => {
   const { world, cluster, first } = await growing(1);
   const late = cluster.names.find((name) => name !== first) as string;
   const node = cluster.node(late) as Node;
@@ -173,7 +174,7 @@ test('who learns late that slots have moved is refused nothing', async () => {
   assert.deepEqual([...outcomes], ['ok, ok, found']);
 });
 
-test('who hears late that the leader of a moving slot is back is refused nothing', async () => {
+test("no request fails if a node learns late that a slot's leader is back", async () => {
   for (const stage of [SWITCHING, ARRIVED]) {
     const { world, cluster, first } = await started(3, 5);
     const node = cluster.node(first) as Node;
@@ -183,7 +184,7 @@ test('who hears late that the leader of a moving slot is back is refused nothing
     };
     await world.settle(cluster.change(leave));
     await world.runUntil(() => KEYS.some((key) => stageAt(node, key) === stage), 60_000);
-    // All nodes take that topology, so that they differ only on who is alive.
+    // Let all nodes adopt that topology, so that they disagree only on which nodes are alive.
     await world.runFor(3 * LATE_MS);
     cluster.crash(killed);
     delay(world, cluster, (...ends) => ends.includes(first) && ends.includes(killed));
@@ -199,7 +200,7 @@ test('who hears late that the leader of a moving slot is back is refused nothing
   }
 });
 
-/** Three nodes, and a fourth that has joined and is about to get slots. */
+/** Starts three nodes and joins a fourth node, which is about to receive slots. */
 async function growing(seed: number) {
   const running = await started(seed, 3);
   assert.ok(await running.world.settle(running.cluster.join('n4')));
@@ -214,7 +215,7 @@ async function started(seed: number, size: number) {
   await world.runUntil(() => cluster.running().every((node) => node.served().hasQuorum));
   await world.runUntil(() => cluster.isRebuilt());
   const { members, voters } = cluster.topology;
-  // The steward, which takes each topology first.
+  // The controller adopts each topology first.
   const first = members[voters[0]?.member as number]?.name as string;
   return { world, cluster, first };
 }
@@ -241,7 +242,7 @@ function leaderAt({ topology }: Node, key: string): string | undefined {
   return topology.members[topology.primaries(topology.keyspace(LATEST), slot)[0] as number]?.name;
 }
 
-/** Whether the member is to keep a slot that is filling. */
+/** Whether the named member remains a primary of the key's slot after the current migration. */
 function keeps(name: string, { topology }: Node, key: string): boolean {
   const slot = slotOf(Buffer.from(key));
   const next = topology.otherSide(topology.keyspace(LATEST), slot)?.primaries ?? [];

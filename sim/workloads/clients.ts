@@ -1,10 +1,11 @@
-// Clients of a simulated run. Each sends its operations one after the other to any node that is up,
-// and records requests and answers.
+// The clients of a simulated run. Each client sends its operations sequentially to any running node
+// and records the requests and responses.
 //
-// In the siblings keyspace the clients share a few keys, and write them with the context of a read
-// or with an empty one. Each client also has a key `own-…`, which only it writes, and always after
-// a read. There it may find siblings only of its own writes with unknown outcome or with a fallback
-// among their nodes. Keys of the latest keyspace get plain Redis writes, without a context.
+// In the siblings keyspace, the clients share a few keys and write them with either the context of
+// a read or an empty context. Each client also has a private key `own-…`, which it always reads
+// before writing. On that key, siblings may come only from the client's own writes that had an
+// unknown outcome or involved a fallback. Keys in the latest keyspace get plain Redis writes
+// without a context.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';
@@ -29,23 +30,28 @@ export interface ClientOptions {
   readonly keys?: SharedKeys;
   /** Chance that an operation flushes a keyspace; 0.01 by default. */
   readonly flushChance?: number;
-  /** Whether it only writes what stays: no deletes, no times to live, no flushes. */
+  /** Whether the client writes only permanent data: no deletes, TTLs or flushes. */
   readonly isLasting?: boolean;
-  /** Told of each acknowledgement, and of each answer to a read, at the moment it arrives. */
+  /**
+   * Witnesses that check each write acknowledgement and each read response as soon as it arrives.
+   */
   readonly ackWitness?: AckWitness;
   readonly readWitness?: ReadWitness;
-  /** Names of the nodes that the client may ask; all by default. */
+  /** Names of the nodes to which the client may send requests; all nodes by default. */
   readonly asks?: readonly string[];
-  /** Consistency levels for some of its requests; the others use those of the keyspace. */
+  /**
+   * Consistency levels for a fraction of the client's requests. The remaining requests use the
+   * keyspace's level.
+   */
   readonly levels?: readonly ConsistencyLevel[] | undefined;
-  /** The context that is sent instead of the one that is recorded: for canaries. */
+  /** Returns the context to send in place of the recorded context. Used by canaries. */
   readonly sends?: (context: VersionVector) => VersionVector;
 }
 
 const FLUSH_CHANCE = 0.01;
 const WRITES_DURING_FLUSH = 3;
 const CLIENT_TIMEOUT_MS = 1_500;
-/** Three rounds of messages. */
+/** Maximum duration of a flush, which takes three rounds of messages. */
 const FLUSH_MS_MAX = 10_000;
 
 export class SimClient {
@@ -167,7 +173,10 @@ export class SimClient {
     return this.#write(node, { keyspace, key, value, expiresAt, seen }, change);
   }
 
-  /** 0 (never) in four of five cases; otherwise within three seconds of true time. */
+  /**
+   * Returns 0 (no expiry) in four of five cases, and otherwise an expiry time within three seconds
+   * of true time.
+   */
   #someExpiry(): number {
     if (this.#random.chance(0.8) || this.#options.isLasting) return 0;
     return Math.floor(WALL_MS_AT_START + this.#world.nowMs) + this.#random.between(1, 3_000);
@@ -200,7 +209,7 @@ export class SimClient {
     return record;
   }
 
-  /** Undefined for the level of the keyspace. */
+  /** Returns a random consistency level, or undefined to use the keyspace's level. */
   #someLevel(): ConsistencyLevel | undefined {
     const { levels } = this.#options;
     return levels && this.#levelRandom.chance(0.3) ? this.#levelRandom.pick(levels) : undefined;

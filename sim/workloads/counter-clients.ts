@@ -1,7 +1,9 @@
-// Clients that count. Every acknowledged addition counts exactly once, a refused one never, and one
-// without an outcome at most once, on whatever side of a split network they were made.
+// Clients that increment counters. On any side of a network partition, an acknowledged increment
+// must count exactly once, a rejected increment never, and an increment with an unknown outcome at
+// most once.
 //
-// The nth addition to a key adds 2^n. So in the end the bits of the sum say which of them counted.
+// The nth increment of a key adds 2^n, so the bits of the final sum show which increments were
+// applied.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { type Dot, incarnationOf } from '../../src/causality/dot.ts';
@@ -12,7 +14,7 @@ import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { withTimeout } from './clients.ts';
 
-/** Apart from the others, because these are flushed. */
+/** Counters have their own keyspace, because the other keyspaces are flushed. */
 export const COUNTERS: Keyspace = {
   ...DEFAULT_KEYSPACE,
   number: 6 as KeyspaceNumber,
@@ -20,7 +22,7 @@ export const COUNTERS: Keyspace = {
 };
 
 const KEYS_AT_ONCE = 2;
-/** A sum is an integer of 64 bits with a sign. */
+/** Maximum number of increments per key, because a sum is a signed 64-bit integer. */
 const ADDITIONS_MAX = 62;
 const THINK_MS_MAX = 200;
 
@@ -30,7 +32,7 @@ export class CounterClients {
   readonly #cluster: SimCluster;
   readonly #history: History;
   readonly #random: SimRandom;
-  /** The additions to each key. */
+  /** The recorded increments of each key, by key index. */
   readonly #additions: WriteRecord[][] = [];
 
   constructor(world: SimWorld, cluster: SimCluster, history: History) {
@@ -40,7 +42,7 @@ export class CounterClients {
     this.#random = world.random.fork('counters');
   }
 
-  /** One client: it asks any node that is up, until the doors close. */
+  /** Runs one client, which sends increments to any running node until `isOpen` becomes false. */
   async run(): Promise<void> {
     while (this.isOpen) {
       await this.#world.sleep(this.#random.between(1, THINK_MS_MAX));
@@ -75,7 +77,10 @@ export class CounterClients {
     return this.#history.isRepeated(this.#cluster.writerOf(dot), incarnationOf(dot.actor));
   }
 
-  /** To be called when all nodes are well: what is wrong with the sums. */
+  /**
+   * Checks the sums and returns a finding for each wrong sum. Call it only when all nodes are
+   * healthy.
+   */
   async miscounted(): Promise<string[]> {
     const findings: string[] = [];
     for (const [place, additions] of this.#additions.entries()) {

@@ -1,5 +1,5 @@
-// Clients of a linearizable keyspace, and what they saw: for each key a history that
-// models/linear-history.ts can check. Values are unique, and each write tells the value before.
+// Clients of a linearizable keyspace. They record one history per key, which
+// models/linear-history.ts can check. Values are unique, and writes return the previous value.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
@@ -20,25 +20,25 @@ export const LINEAR: Keyspace = {
   isSloppy: false,
 };
 
-/** A history of more operations could take too long to check. */
+/** Maximum number of operations per key, because a longer history could take too long to check. */
 const OPERATIONS_MAX = 22;
 const ANSWER_MS_MAX = 3_000;
 const KEYS_AT_ONCE = 4;
 /**
- * Every second key is in one of these. Their leaders stay for longer than a key is in use, so that
- * one that was replaced is still asked for new keys.
+ * Number of slots that hold every second key. A slot's leader outlives the use of a single key, so
+ * a replaced leader still receives requests for new keys.
  */
 const SHARED_SLOTS = 3;
 /** Longest pause between two requests of a client. */
 const THINK_MS_MAX = 60;
-/** Those with `plain` travel in batches, if the node that is asked leads the slot. */
+/** The kinds of requests. The `plain` kinds are batched if the receiving node leads the slot. */
 const KINDS = [
   ...(['read', 'plain read', 'write', 'plain write', 'plain write', 'add', 'delete'] as const),
   'plain read',
 ] as const;
 type Kind = (typeof KINDS)[number];
 
-/** What the operation is for the history. */
+/** Maps a request kind to the operation kind that is recorded in the history. */
 const EFFECTS: Readonly<Record<Kind, Operation['kind']>> = {
   ...{ read: 'read', 'plain read': 'read', delete: 'delete' },
   ...{ write: 'write', add: 'write', 'plain write': 'overwrite' },
@@ -47,7 +47,7 @@ const EFFECTS: Readonly<Record<Kind, Operation['kind']>> = {
 export class LinearClients {
   readonly histories = new Map<string, Operation[]>();
   isOpen = true;
-  /** How many requests have travelled in batches. */
+  /** Number of requests that were batched. */
   batched = 0;
   readonly #world: SimWorld;
   readonly #cluster: SimCluster;
@@ -56,7 +56,10 @@ export class LinearClients {
   #moments = 0;
   #ids = 0;
 
-  /** `history` gets the writes too, for the oracles that compare them with the disks. */
+  /**
+   * If `history` is given, writes are also recorded there, for the oracles that compare writes with
+   * the disks.
+   */
   constructor(world: SimWorld, cluster: SimCluster, history?: History) {
     this.#world = world;
     this.#cluster = cluster;
@@ -64,12 +67,15 @@ export class LinearClients {
     this.#random = world.random.fork('linear clients');
   }
 
-  /** One client: it asks any node that is up, until the doors close. */
+  /** Runs one client, which sends requests to any running node until `isOpen` becomes false. */
   async run(): Promise<void> {
     while (this.isOpen) await this.#askOneOf(this.#cluster.names);
   }
 
-  /** Sends some requests to these nodes. Resolves with the number of those that had no success. */
+  /**
+   * Sends `requests` requests to the named nodes. Resolves with the number of requests that did not
+   * succeed.
+   */
   async unserved(requests: number, names: readonly string[]): Promise<number> {
     let unserved = 0;
     for (let i = 0; i < requests; i++) if (!(await this.#askOneOf(names))) unserved += 1;
@@ -84,7 +90,10 @@ export class LinearClients {
     return outcome === 'ok';
   }
 
-  /** Reads each key that was ever used, so that a loss shows whenever it was. */
+  /**
+   * Reads every key that was ever used, so that a lost write is detected no matter when it was
+   * lost.
+   */
   async readAll(): Promise<void> {
     for (const name of this.histories.keys()) {
       const nodes = this.#cluster.running();
@@ -145,19 +154,22 @@ export class LinearClients {
   ): void {
     if (outcome?.kind === 'indeterminate') operation.toldUnknown = ++this.#moments;
     if (outcome === undefined || outcome.kind === 'indeterminate') return;
-    // A refused write is a read of what refused it.
+    // A write whose condition failed counts as a read of the value that made it fail.
     if (outcome.kind === 'condition-failed') Object.assign(operation, { kind: 'read' });
     if (outcome.kind === 'not-applied') end('failed');
     else end('ok', outcome.previous?.value);
   }
 
-  /** Undefined if the node crashed, or did not answer in time. */
+  /**
+   * Runs the request with a timeout. Resolves with undefined if the node crashed or did not respond
+   * in time.
+   */
   async #inTime<T>(ask: () => Promise<T>): Promise<T | undefined> {
     const late = this.#world.sleep(ANSWER_MS_MAX).then(() => undefined);
     return await Promise.race([ask().catch(() => undefined), late]);
   }
 
-  /** One of the few keys in use. Others take the place of those with long histories. */
+  /** Picks one of the few active keys. A key whose history is full is replaced by a new key. */
   #key(): string {
     const open = [...this.histories].filter(([, each]) => each.length < OPERATIONS_MAX);
     while (open.length < KEYS_AT_ONCE) {
@@ -170,14 +182,14 @@ export class LinearClients {
     return this.#random.pick(open)[0];
   }
 
-  /** The keys with a history that no single node could have had. */
+  /** Returns the keys whose histories are not linearizable. */
   wrong(): string[] {
     return [...this.histories].flatMap(([name, history]) =>
       isLinearizable(history) ? [] : [name],
     );
   }
 
-  /** How many operations had which outcome. */
+  /** Returns the number of operations for each outcome. */
   outcomes(): Record<string, number> {
     const counts: Record<string, number> = {};
     for (const { outcome } of [...this.histories.values()].flat()) {

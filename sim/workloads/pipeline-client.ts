@@ -4,10 +4,11 @@
 // put of a key that is being read, and a request that would overlap a delete of its key wait until
 // all earlier answers are final, and go the usual way.
 //
-// Its puts have no context and replace all that the coordinator knows. In the siblings keyspace
-// they therefore have keys of their own: the other clients say what they have seen.
+// The client's puts have no context and replace everything that the coordinator knows. They
+// therefore use separate keys in the siblings keyspace, where the other clients send explicit
+// contexts.
 //
-// What must hold for the requests of a pipeline beyond what holds for all:
+// Pipelined requests must satisfy one invariant in addition to those for all requests:
 //
 //   O13  out of order: a read sees the last put before it in the pipeline, or what replaced that.
 //        It never sees an earlier put, or one that comes after the read.
@@ -31,12 +32,14 @@ export interface PipelineOptions {
   readonly operations: number;
   readonly thinkMsMean: number;
   readonly keys?: SharedKeys;
-  /** Told of each acknowledgement, and of each answer to a read, at the moment it arrives. */
+  /**
+   * Witnesses that check each write acknowledgement and each read response as soon as it arrives.
+   */
   readonly ackWitness?: AckWitness;
   readonly readWitness?: ReadWitness;
-  /** Names of the nodes that the client may ask; all by default. */
+  /** Names of the nodes to which the client may send requests; all nodes by default. */
   readonly asks?: readonly string[];
-  /** Sends a put although the same key is being read: for canaries. */
+  /** Whether the client sends a put while the same key is still being read. Used by canaries. */
   readonly isHasty?: boolean | undefined;
 }
 
@@ -46,13 +49,13 @@ interface Sent {
   readonly key: string;
   readonly startMs: number;
   readonly put: WriteRecord | undefined;
-  /** Of a read with an answer: the value, or undefined if there was none. */
+  /** The result of a completed read. `value` is undefined if the key was missing. */
   answer?: { readonly value: string | undefined };
 }
 
 const REQUESTS_MAX = 8;
 const SIBLINGS_CHANCE = 0.3;
-/** Of the writes in the keyspace with the rule `latest`. */
+/** Fraction of the writes in the `latest` keyspace that are deletes. */
 const DELETE_CHANCE = 0.15;
 const BLIND_KEYS = ['blind-a', 'blind-b'];
 const PIPELINE_CHANCE = 0.8;
@@ -88,7 +91,7 @@ export class PipelineClient {
 
   async #sendPipeline(node: Node): Promise<void> {
     const all: Sent[] = [];
-    /** Those of `all` that were taken, in the order of their answers. */
+    /** The requests that the fast path accepted, in the order of their responses. */
     const taken: Sent[] = [];
     let isOver = false;
     const pipeline = new PlainPipeline(node, (index, answer) => {
@@ -114,7 +117,10 @@ export class PipelineClient {
     this.#checkOrder(all);
   }
 
-  /** `before`: the earlier requests of the pipeline. */
+  /**
+   * Generates a random request and records it if it is a write. `before` holds the earlier requests
+   * of the pipeline.
+   */
   #begin(before: readonly Sent[] = []): Sent {
     const isLatest = !this.#random.chance(SIBLINGS_CHANCE);
     const keyspace = isLatest ? LATEST : SIBLINGS;
@@ -141,7 +147,7 @@ export class PipelineClient {
     return isTaken;
   }
 
-  /** Whether all answers became final before the client lost its patience. */
+  /** Resolves with whether all responses became final before the client's timeout. */
   async #allFinal(pipeline: PlainPipeline): Promise<boolean> {
     const done = pipeline.done().then(() => true);
     const areFinal = (await withTimeout(this.#world, this.#history, done)) === true;
@@ -204,7 +210,10 @@ export class PipelineClient {
     }
   }
 
-  /** O13. Puts without a known outcome, or with a fallback, may have been seen by nobody. */
+  /**
+   * Checks O13. Puts with an unknown outcome or with a fallback are exempt, because reads may
+   * legitimately miss them.
+   */
   #checkOrder(all: readonly Sent[]): void {
     const history = this.#history;
     for (const [index, { keyspace, key, put, answer }] of all.entries()) {

@@ -1,5 +1,5 @@
-// The plain requests that one client sends in one turn, and their answers: what the Redis server
-// does for a pipeline, without its bytes.
+// The fast-path requests that one client sends in one event-loop tick, and their responses. This
+// mirrors what the Redis server does for a pipeline, without the wire encoding.
 
 import { ByteSpan } from '../../src/base/bytes.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
@@ -18,7 +18,10 @@ import {
   type WriteReceipt,
 } from '../../src/node/store.ts';
 
-/** `corrected`: the answer that was expected at first did not hold. */
+/**
+ * The response to a fast-path request. `corrected` means that the provisional response turned out
+ * to be wrong and was replaced.
+ */
 export type PlainAnswer =
   | { readonly kind: 'value'; readonly value: string | undefined; readonly known: Known }
   | {
@@ -29,15 +32,15 @@ export type PlainAnswer =
     }
   | { readonly kind: 'corrected'; readonly outcome: GetOutcome | WriteOutcome | Failure };
 
-/** What an answer says beside the value. */
+/** The metadata of a response. */
 export interface Known {
-  /** As clients see it. */
+  /** The context in the text form that clients see. */
   readonly context: string;
   readonly receipt: Receipt;
 }
 
 export class PlainPipeline implements ExpectedAnswers {
-  /** In the order of the requests; only requests that were taken have an answer. */
+  /** The responses in request order. Only requests that the fast path accepted have an entry. */
   readonly answers: PlainAnswer[] = [];
   readonly mayForward = true;
   readonly isForwarded = false;
@@ -51,7 +54,7 @@ export class PlainPipeline implements ExpectedAnswers {
   #open = 0;
   #resolve: (() => void) | undefined;
 
-  /** `onFinal` is called at the moment an answer is final, with its index in `answers`. */
+  /** `onFinal` is called as soon as a response is final, with the response's index in `answers`. */
   constructor(node: Node, onFinal?: (index: number, answer: PlainAnswer) => void) {
     this.#node = node;
     this.#onFinal = onFinal;

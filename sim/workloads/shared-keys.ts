@@ -6,7 +6,10 @@ export interface SharedKeys {
   readonly latest: readonly string[];
 }
 
-/** So few that clients write the same keys at the same time; some keys share a slot. */
+/**
+ * A key set small enough that clients write the same keys concurrently. Some of the keys share a
+ * slot.
+ */
 export const FEW_KEYS: SharedKeys = {
   siblings: ['a', '{a}b', '{a}c', 'd'],
   latest: ['x', '{x}y', 'z'],

@@ -1,16 +1,16 @@
-// A host with a processor that takes time. The code of a simulated node takes none, so a simulated
-// cluster is never busy. Here each frame and each request of a client occupies the processor for a
-// while, one after the other, and timers run late accordingly. The share of the time in which it
-// works is what the node tells others of its load.
+// A host with a simulated CPU. Simulated code normally takes no time, so a simulated cluster is
+// never busy. On this host, each frame and each client request occupies the CPU for a while,
+// sequentially, and timers are delayed accordingly. The node reports the CPU's utilization to its
+// peers as its load.
 
 import type { Clock, Host, Network, Receiver } from '../../src/host/host.ts';
 
-/** What an arriving frame costs, in milliseconds. */
+/** CPU time per received frame, in milliseconds. */
 const FRAME_MS = 0.5;
 
 export class Meter {
   readonly #clock: Clock;
-  /** Monotonic time at which the processor has done all that waits for it. */
+  /** The monotonic time at which the CPU will have finished all queued work. */
   #freeMs = 0;
   #workedMs = 0;
 
@@ -18,12 +18,12 @@ export class Meter {
     this.#clock = clock;
   }
 
-  /** How long the processor has worked until now. */
+  /** Total CPU time used so far. */
   get busyMs(): number {
     return this.#workedMs - Math.max(0, this.#freeMs - this.#clock.monotonicMs());
   }
 
-  /** Runs this when the processor has spent `costMs` on it, after all that came before. */
+  /** Queues `costMs` of CPU work behind all earlier work, and calls `run` when it has finished. */
   work(costMs: number, run: () => void): void {
     const nowMs = this.#clock.monotonicMs();
     this.#freeMs = Math.max(nowMs, this.#freeMs) + costMs;
@@ -31,7 +31,7 @@ export class Meter {
     this.#clock.after(this.#freeMs - nowMs, run);
   }
 
-  /** The host as the node sees it. */
+  /** Wraps the host so that its timers and incoming frames go through the simulated CPU. */
   host(host: Host): Host {
     const { clock } = host;
     const late = (run: () => void) => () => {

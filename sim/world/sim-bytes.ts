@@ -11,7 +11,7 @@ export class SimBytes {
     return this.#length;
   }
 
-  /** Copies at most `length` bytes; fewer at the end. */
+  /** Returns a copy of `length` bytes from `offset`, or fewer if the file ends earlier. */
   read(offset: number, length: number): Buffer {
     const end = Math.min(offset + length, this.#length);
     return copyInOwnMemory(this.#bytes.subarray(offset, end));

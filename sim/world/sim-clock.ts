@@ -1,6 +1,6 @@
-// The clocks of a simulated machine. Its hardware clock may run fast or slow (drift), and its wall
-// time may be off (skew) or jump; tests can change this while the world runs. Monotonic time has
-// the same drift, never jumps, and continues over crashes.
+// The clocks of a simulated machine. The hardware clock may run fast or slow (drift), and the wall
+// time may be off (skew) or jump; tests can change these at run time. Monotonic time has the same
+// drift, never jumps, and continues across crashes.
 
 import type { Clock, Timer } from '../../src/host/host.ts';
 import type { SimEvents } from './sim-events.ts';
@@ -12,16 +12,19 @@ export const WALL_MS_AT_START = 1_767_225_600_000;
 /** Monotonic clocks start at a value that is neither round nor 0. */
 const MONOTONIC_MS_AT_START = 12_345.678;
 
-/** The hardware clock of a machine, and how busy its processor is. It survives crashes. */
+/** The hardware clock and CPU utilization of a machine. This state survives crashes. */
 export class SimQuartz {
   readonly #events: SimEvents;
   #rate = 1;
   #skewMs = 0;
-  /** The local time was #anchorLocalMs at #anchorMs of the world, and advances at #rate since. */
+  /**
+   * Local time was `#anchorLocalMs` at world time `#anchorMs`, and has advanced at `#rate` since
+   * then.
+   */
   #anchorLocalMs = 0;
   #anchorMs = 0;
   #busyShare = 0;
-  /** The processor had worked for #busyBeforeMs at #busySinceMs of the local time. */
+  /** Accumulated busy time of the CPU as of local time `#busySinceMs`. */
   #busyBeforeMs = 0;
   #busySinceMs = 0;
 
@@ -38,12 +41,15 @@ export class SimQuartz {
     return Math.floor(WALL_MS_AT_START + this.localMs() + this.#skewMs);
   }
 
-  /** Milliseconds of the world in which this clock advances by `localMs`. */
+  /** Converts a duration on this clock to a duration in world time. */
   worldMs(localMs: number): number {
     return localMs / this.#rate;
   }
 
-  /** Parts per million by which the clock is fast (negative: slow). Real clocks are within 200. */
+  /**
+   * Sets the drift in parts per million; negative values make the clock slow. Real clocks drift by
+   * at most 200 ppm.
+   */
   setDrift(ppm: number): void {
     this.#anchorLocalMs = this.localMs();
     this.#anchorMs = this.#events.nowMs;
@@ -55,7 +61,7 @@ export class SimQuartz {
     this.#skewMs = ms;
   }
 
-  /** Wall time jumps by `ms`, forward or back. */
+  /** Moves the wall time forwards or backwards by `ms`. */
   jump(ms: number): void {
     this.#skewMs += ms;
   }
@@ -65,8 +71,8 @@ export class SimQuartz {
   }
 
   /**
-   * Sets the share of the time, from 0 to 1, in which the event loop counts as working. The code of
-   * a simulated node takes no time, so its load says nothing about it.
+   * Sets the reported event-loop utilization, from 0 to 1. It must be set explicitly because
+   * simulated code takes no time.
    */
   setBusy(share: number): void {
     this.#busyBeforeMs = this.busyMs();
@@ -104,7 +110,7 @@ export class SimClock implements Clock {
     return this.after(ms, run);
   }
 
-  /** A turn of the simulated event loop ends after a microsecond. */
+  /** A simulated event-loop tick ends after one microsecond. */
   atTurnEnd(run: () => void): void {
     this.#life.after(0, 'turn end', run);
   }
@@ -137,7 +143,10 @@ class SimTimer implements Timer {
     return this.#life.after(worldMs, 'timer', () => this.#wake());
   }
 
-  /** Sleeps again if the clock was slowed down since, so that it is not due yet. */
+  /**
+   * Runs the callback if the timer is due. Sleeps again if the clock has been slowed down since the
+   * timer was set.
+   */
   #wake(): void {
     const leftMs = this.#dueMs - this.#clock.monotonicMs();
     if (leftMs > 0) this.#sleep = this.#sleepFor(leftMs);

@@ -1,12 +1,12 @@
-// One outgoing connection of a simulated node, on one lane. It behaves like TCP after a cut of the
-// network: unacknowledged data is sent again after pauses that double, and later data waits behind
-// it. So a connection may stay silent after a cut for as long as the cut lasted, up to two minutes,
-// unless it is replaced by a new one.
+// One outgoing connection of a simulated node, on one lane. After a network cut it behaves like
+// TCP: unacknowledged data is retransmitted with exponential backoff, and later data queues behind
+// it. A connection may therefore stay silent after a cut for as long as the cut lasted, up to two
+// minutes, unless a new connection replaces it.
 //
-// What becomes of the frames that a cut swallows is a matter of the link (sim-link.ts): they are
-// lost, or arrive after the cut, when their sender may long have given up.
+// The link (sim-link.ts) decides what happens to frames that are caught in a cut: they are either
+// lost, or delivered after the cut, possibly long after their sender has given up.
 
-/** Shortest and longest retransmission timeout of Linux. */
+/** Minimum and maximum TCP retransmission timeout on Linux. */
 const RESEND_MS_MIN = 200;
 const RESEND_MS_MAX = 120_000;
 
@@ -19,20 +19,29 @@ export class SimConnection {
   readonly #way: Way;
   /** Time of the first frame that got through; undefined while the connection is being opened. */
   #openedMs: number | undefined;
-  /** Frames that wait for the retransmission; undefined if there is none. */
+  /**
+   * Deliveries of the frames that are queued behind a retransmission; undefined if no
+   * retransmission is pending.
+   */
   #waiting: (() => void)[] | undefined;
-  /** Frames that were on their way when the cut began. They arrive before those that wait. */
+  /**
+   * Deliveries of the frames that were in flight when the cut began. These frames arrive before the
+   * queued frames.
+   */
   #swallowed: (() => void)[] = [];
-  /** Whether its owner knows that it is lost, or has opened another one. */
+  /**
+   * Whether the owner has abandoned the connection, because it noticed the loss or opened a new
+   * connection.
+   */
   isGivenUp = false;
-  /** Whether its other end is gone, so that nothing arrives there any more. */
+  /** Whether the remote end is gone, so that no more frames are delivered. */
   isReset = false;
 
   constructor(way: Way) {
     this.#way = way;
   }
 
-  /** Time since which the connection is open; Infinity if it is not. */
+  /** The time at which the connection was opened; Infinity if it is not open. */
   get openedMs(): number {
     return this.#openedMs ?? Number.POSITIVE_INFINITY;
   }
@@ -52,12 +61,15 @@ export class SimConnection {
     deliver();
   }
 
-  /** The same for a frame that a cut has swallowed on its way. */
+  /** Queues a frame that was in flight during a cut for delivery after the retransmission. */
   carryAgain(deliver: () => void): void {
     if (this.isStalled) this.#swallowed.push(deliver);
   }
 
-  /** A frame was lost in a cut of the network. */
+  /**
+   * Stalls the connection after a frame was lost in a network cut, and schedules the
+   * retransmission.
+   */
   stall(pauseMs = RESEND_MS_MIN): void {
     if (this.#openedMs === undefined || this.isGivenUp) return;
     if (pauseMs === RESEND_MS_MIN && this.#waiting !== undefined) return;

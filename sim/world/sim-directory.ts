@@ -1,6 +1,6 @@
-// The data directory of a simulated machine, which survives crashes. Like the bytes of a file,
-// names have a durable and a live state: each file that was created, renamed or removed since the
-// last syncDirectory() may or may not survive a crash.
+// The data directory of a simulated machine, which survives crashes. Like file contents, file names
+// have a durable and a live state: each create, rename or remove since the last `syncDirectory()`
+// may or may not survive a crash.
 //
 // Tests and sim/faults set disk faults here.
 
@@ -14,24 +14,27 @@ export type NameChange =
   | { readonly kind: 'rename'; readonly from: string; readonly to: string; readonly file: SimFile }
   | { readonly kind: 'remove'; readonly name: string };
 
-/** Mean times in milliseconds, exponentially distributed. */
+/**
+ * Mean latencies of disk operations in milliseconds. The actual latencies are exponentially
+ * distributed.
+ */
 export interface DiskPace {
   readonly readMs: number;
-  /** Share of reads that memory can answer without waiting. */
+  /** Fraction of reads that are served from memory without waiting. */
   readonly memoryShare: number;
   readonly appendMs: number;
   readonly syncMs: number;
 }
 
-/** A local SSD. */
+/** The latencies of a local SSD. */
 export const SSD: DiskPace = { readMs: 0.1, memoryShare: 0.5, appendMs: 0.02, syncMs: 0.3 };
 
-/** More than any simulated run writes. */
+/** The default disk capacity, which exceeds what any simulated run writes. */
 const PLENTY_BYTES = 1024 ** 4;
 
-/** Stands for any file in the names of faults. */
+/** Wildcard file name that makes a fault apply to any file. */
 export const ANY_FILE = '*';
-/** Stands for the names of the files. */
+/** Special file name that makes a fault apply to the directory sync. */
 export const THE_DIRECTORY = '.';
 
 export class SimDirectory {
@@ -43,7 +46,7 @@ export class SimDirectory {
   readonly #failingReads = new Set<string>();
   #capacityBytes = PLENTY_BYTES;
   #pace = SSD;
-  /** The life that holds the lock of the directory. */
+  /** The process run that holds the directory lock. */
   lockedBy: SimLife | undefined;
 
   constructor(random: SimRandom) {
@@ -77,7 +80,9 @@ export class SimDirectory {
     apply(change, this.#live);
   }
 
-  /** The changes that a syncDirectory() makes durable if it begins now. */
+  /**
+   * Returns the changes that a `syncDirectory()` would make durable if it started at this moment.
+   */
   changes(): readonly NameChange[] {
     return [...this.#changes];
   }
@@ -88,7 +93,7 @@ export class SimDirectory {
     this.#changes = this.#changes.filter((change) => !hardened.has(change));
   }
 
-  /** The power is cut. */
+  /** Simulates a power cut: each unsynced change survives or is lost at random. */
   crash(): void {
     for (const change of this.#changes) {
       if (this.#random.chance(0.5)) apply(change, this.#durable);
@@ -108,7 +113,10 @@ export class SimDirectory {
     this.#changes = [];
   }
 
-  /** A copy of all durable bytes, without rot. After restore() the node goes back in time. */
+  /**
+   * Returns a copy of all durable bytes, without injected corruption. Passing the copy to
+   * `restore()` rolls the disk back.
+   */
   backup(): ReadonlyMap<string, SimFile> {
     return cloneAll(this.#durable);
   }
@@ -143,7 +151,10 @@ export class SimDirectory {
     return this.#failingSyncs.delete(name) || this.#failingSyncs.delete(ANY_FILE);
   }
 
-  /** Whether the sync of the names fails. Their changes may survive a crash even so, or not. */
+  /**
+   * Consumes a pending directory sync fault and returns whether there was one. After a failed sync,
+   * the name changes may or may not survive a crash.
+   */
   takeDirectoryFault(): boolean {
     return this.#failingSyncs.delete(THE_DIRECTORY);
   }
@@ -200,12 +211,12 @@ export class SimDirectory {
     file.rot(offset, bit);
   }
 
-  /** Draws the duration of an operation with this mean. */
+  /** Returns a random operation latency with the given mean. */
   drawMs(meanMs: number): number {
     return this.#random.exponential(meanMs);
   }
 
-  /** Draws how much of an append still fits when the disk is full. */
+  /** Returns a random number of bytes that an append still writes when the disk is full. */
   drawShortWrite(): number {
     const free = this.freeBytes();
     return free === 0 ? 0 : this.#random.between(0, free);

@@ -71,7 +71,7 @@ test('an append that the crash interrupts may leave all, some or none of its byt
   ok(lengths.size > 10, `${lengths.size} lengths`);
 });
 
-test('a sync covers what was appended before it began, and not what came beside it', async () => {
+test('a sync covers earlier appends but not concurrent appends', async () => {
   let lost = 0;
   for (const seed of SEEDS) {
     const { machine } = await afterCrash(seed, async ({ disk }) => {
@@ -126,7 +126,7 @@ test('bytes of a failed sync are visible to readers, and lost at the crash', asy
   }
 });
 
-test('a full disk says so, may write a part, and heals when something is removed', async () => {
+test('a full disk fails, may write partially, and recovers after a removal', async () => {
   const world = new SimWorld(1);
   const machine = world.node('n1');
   const { disk } = machine.boot();
@@ -146,7 +146,7 @@ test('a full disk says so, may write a part, and heals when something is removed
   );
 });
 
-test('a read fails once when told, and rot is silent', async () => {
+test('an injected read fault fails once, and a flipped bit is silent', async () => {
   const world = new SimWorld(1);
   const machine = world.node('n1');
   const { disk } = machine.boot();
@@ -159,14 +159,14 @@ test('a read fails once when told, and rot is silent', async () => {
   deepEqual((await world.settle(file.read(0, 5))).toString(), 'sssss');
 });
 
-test('a lock dies with the life that holds it', async () => {
+test('a crash releases the directory lock', async () => {
   const { world, disk } = await afterCrash(1, async ({ disk }) => {
     await disk.lock();
   });
   await world.settle(disk.lock());
 });
 
-test('a wiped disk is empty; a restored one is back in time', async () => {
+test('a wiped disk is empty, and a restored disk has its earlier contents', async () => {
   const { world, machine, disk } = await afterCrash(1, async ({ disk }) => {
     await writeSynced(disk, 'log');
   });

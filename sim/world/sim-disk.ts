@@ -1,6 +1,6 @@
-// The disk as one life of a simulated node sees it: operations take virtual time, and none
-// completes after that life. Their effects on bytes and names are in sim-file.ts and
-// sim-directory.ts.
+// The disk as one process run of a simulated node sees it. Operations take virtual time and never
+// complete after the process has ended. Their effects on contents and names are implemented in
+// sim-file.ts and sim-directory.ts.
 //
 // A sync covers only what was appended before it began. Code that relies on a sync for a later
 // append loses data at a simulated crash.
@@ -106,7 +106,10 @@ class SimDiskFile implements DiskFile {
   readonly #directory: SimDirectory;
   readonly #life: SimLife;
   #isClosed = false;
-  /** Time at which the last change ends: changes complete in the order in which they began. */
+  /**
+   * The time at which the last change completes. Changes complete in the order in which they
+   * started.
+   */
   #lastChangeEndsMs = 0;
 
   constructor(name: string, file: SimFile, directory: SimDirectory, life: SimLife) {

@@ -14,9 +14,9 @@ import type { SimLife } from './sim-life.ts';
 
 const CLOSE_MS = 0.05;
 
-/** The network, as its endpoints use it. */
+/** The part of the simulated network that endpoints use. */
 export interface Carrier {
-  /** Sends a frame, whose memory the carrier owns from then on. */
+  /** Sends a frame. The carrier takes ownership of the frame's buffer. */
   transmit(from: SimEndpoint, to: Address, frame: Buffer, lane: Lane): void;
   /** Whether the link from this node to `to` is cut. */
   isCutOff(from: SimEndpoint, to: Address): boolean;
@@ -27,9 +27,9 @@ export interface Carrier {
 export class SimEndpoint implements Endpoint {
   readonly address: Address;
   readonly life: SimLife;
-  /** Peers that have a connection with this endpoint, and would notice its end. */
+  /** Peers that have a connection with this endpoint and would notice if it closed. */
   readonly spokenTo = new Set<Address>();
-  /** Peers for which a notice of loss is pending. */
+  /** Peers for which a connection-loss notification is pending. */
   readonly lossesDue = new Set<Address>();
   readonly #receiver: Receiver;
   readonly #carrier: Carrier;
@@ -60,7 +60,7 @@ export class SimEndpoint implements Endpoint {
     return true;
   }
 
-  /** The connection to `peer`; opened if there is none. */
+  /** Returns the connection to `peer`, opening it if necessary. */
   connectionTo(peer: Address, lane: Lane): SimConnection {
     const known = this.#connections[lane].get(peer);
     if (known !== undefined) return known;
@@ -81,8 +81,8 @@ export class SimEndpoint implements Endpoint {
   }
 
   /**
-   * Passes a frame to the receiver in memory that is overwritten after the call, so that code that
-   * keeps a view of it fails.
+   * Passes a frame to the receiver in a buffer that is overwritten after the call, so that code
+   * that retains a view of the buffer fails.
    */
   hear(frame: Buffer, from: Sender): void {
     if (this.#isClosed) return;
@@ -91,7 +91,10 @@ export class SimEndpoint implements Endpoint {
     view.fill(0xdb);
   }
 
-  /** The other end of the connections to `peer` is gone, and all that is on its way there. */
+  /**
+   * Resets the connections to `peer` because the remote end is gone. Frames in flight to the peer
+   * are lost.
+   */
   reset(peer: Address): void {
     for (const connections of Object.values(this.#connections)) {
       const connection = connections.get(peer);

@@ -1,11 +1,12 @@
-// The event queue of a simulated world, ordered by virtual time. Events of the same microsecond
-// occur in random order, because the real world promises none.
+// The event queue of a simulated world, ordered by virtual time. Events in the same microsecond run
+// in random order, because the real world guarantees no order either.
 //
-// After every event, all promise jobs run before the next event is taken. JavaScript fixes their
-// order, so the whole run is a function of the seed. A tick (process.nextTick) that a promise job
-// asks for comes when none is left, and costs no system call as a turn of the event loop does.
+// After every event, all promise jobs run before the next event starts. JavaScript fixes their
+// order, so the whole run is a function of the seed. The queue waits for them with
+// `process.nextTick`: a callback that a promise job schedules runs when no promise job is left,
+// and, unlike an event-loop tick, costs no system call.
 //
-// Time is counted in whole microseconds, whose sums are exact.
+// Time is counted in whole microseconds so that sums are exact.
 //
 // Invariant: #nowUs never decreases, and no event in the heap is earlier.
 
@@ -14,7 +15,10 @@ import { messageOf } from '../../src/base/errors.ts';
 import type { SimRandom } from './sim-random.ts';
 import type { SimTrace } from './sim-trace.ts';
 
-/** A real turn now and then lets the process hear its timers and signals. */
+/**
+ * Number of events between real event-loop ticks, which let the process handle its timers and
+ * signals.
+ */
 const STEPS_PER_TURN = 1_000;
 
 export class SimEvent {
@@ -84,7 +88,10 @@ export class SimEvents {
     return event;
   }
 
-  /** Writes text into the trace that is no event of its own, such as a crash or a log line. */
+  /**
+   * Adds a note to the trace for something that is not an event itself, such as a crash or a log
+   * line.
+   */
   note(text: string): void {
     this.#trace.note(this.#nowUs, text);
   }
@@ -110,7 +117,7 @@ export class SimEvents {
     return true;
   }
 
-  /** Sets the time at the end of a run, when no event is due before it. */
+  /** Advances the time at the end of a run. No event may be due before `us`. */
   skipTo(us: number): void {
     this.#nowUs = Math.max(this.#nowUs, us);
   }
@@ -127,12 +134,13 @@ export class SimEvents {
 
 /** Resolves when no promise job is left to run. */
 async function drainPromiseJobs(): Promise<void> {
-  // Asked for outside of a promise job, the tick would come before them.
+  // Enter a promise job first, because a `nextTick` callback scheduled from outside would run
+  // before the pending jobs.
   await undefined;
   await new Promise((resolve) => process.nextTick(resolve));
 }
 
-/** The same, after the real event loop has had a turn. */
+/** Resolves after the real event loop has completed a tick, which also drains all promise jobs. */
 export function turnOfEventLoop(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,4 +1,4 @@
-// The bytes of one simulated file, and what a power cut leaves of them.
+// The contents of one simulated file, and which of them survive a power cut.
 //
 //   durable   bytes that are on the disk
 //   changes   appends and truncations since, in order; the last ones may still be in progress
@@ -9,8 +9,8 @@
 // fsync on Linux: the pages are marked clean, readers still see them, no later sync writes them,
 // and the next crash discards them (Rebello et al., ATC 2020).
 //
-// Invariant: a durable byte changes only through a later truncation or a write to the same place.
-// Bit rot changes only how it reads.
+// Invariant: a durable byte changes only through a later truncation or a write to the same offset.
+// An injected bit flip changes only what reads return.
 
 import { assert } from '../../src/base/assert.ts';
 import { SimBytes } from './sim-bytes.ts';
@@ -80,7 +80,7 @@ export class SimFile {
     return cut;
   }
 
-  /** Completes an append. `length` is less than all only if the disk is full. */
+  /** Completes an append. `length` is less than the full length only if the disk is full. */
   finishAppend(append: Append, length = append.bytes.length): void {
     append.offset = this.#live.length;
     append.bytes = Buffer.from(append.bytes.subarray(0, length));
@@ -101,7 +101,7 @@ export class SimFile {
     return write;
   }
 
-  /** Completes a write. `length` is less than all only if the disk is full. */
+  /** Completes a write. `length` is less than the full length only if the disk is full. */
   finishWrite(write: Write, length = write.bytes.length): void {
     this.#writes.delete(write);
     const bytes = write.bytes.subarray(0, length);
@@ -110,13 +110,15 @@ export class SimFile {
     this.#rot.clear(write.offset, write.offset + length);
   }
 
-  /** The write failed: readers see its bytes until the next crash. */
+  /** Marks a write as failed. Its bytes stay visible to readers until the next crash. */
   failWrite(write: Write): void {
     this.#writes.delete(write);
     this.#live.write(write.offset, write.bytes);
   }
 
-  /** The changes that a sync makes durable if it begins now. */
+  /**
+   * Returns the completed changes, which a sync would make durable if it started at this moment.
+   */
   done(): Change[] {
     return this.#changes.filter(isDone);
   }
@@ -129,13 +131,13 @@ export class SimFile {
     this.#forgetSettled();
   }
 
-  /** The sync of `changes` failed: they are never made durable. */
+  /** Handles a failed sync of `changes`, which will never become durable. */
   giveUp(changes: readonly Change[]): void {
     for (const change of changes) change.isPending = false;
     this.#forgetSettled();
   }
 
-  /** A power cut: changes that are not durable are kept, dropped, torn or garbled. */
+  /** Simulates a power cut: changes that are not durable are kept, dropped, torn or garbled. */
   crash(random: SimRandom): void {
     for (const write of this.#writes) tear(write, this.#durable, random);
     this.#writes.clear();
@@ -151,18 +153,21 @@ export class SimFile {
     this.#rot.clear(this.#durable.length);
   }
 
-  /** Flips one bit of a durable byte, as it reads from now on. */
+  /** Flips one bit of a durable byte for all later reads. */
   rot(offset: number, bit: number): void {
     assert(offset < this.#durable.length, `rot at ${offset} of ${this.#durable.length} bytes`);
     this.#rot.flip(offset, bit);
   }
 
-  /** A copy with the same durable bytes, without rot. */
+  /** Returns a copy of the file with the same durable bytes and no injected corruption. */
   cloneDurable(): SimFile {
     return new SimFile(this.#durable.clone());
   }
 
-  /** All changes, none, or the first few, the last of which is torn. */
+  /**
+   * Randomly picks the changes that survive a crash: all, none, or a prefix whose last change is
+   * torn.
+   */
   #survivors(random: SimRandom): Change[] {
     const count = this.#changes.length;
     const fate = random.between(0, 3);
@@ -178,7 +183,10 @@ export class SimFile {
     return survivors;
   }
 
-  /** Completes what is in progress at the crash, because it may have reached the disk. */
+  /**
+   * Completes the changes that are in progress at the crash, because they may have reached the
+   * disk.
+   */
   #finishAll(): void {
     for (const change of this.#changes) {
       if (isDone(change)) continue;
@@ -210,8 +218,8 @@ function apply(change: Change, bytes: SimBytes): void {
 }
 
 /**
- * A write that is interrupted by a crash: nothing, all, or the beginning reaches the disk, and
- * perhaps noise.
+ * Applies a write that a crash interrupts. None, all or a prefix of its bytes reach the disk,
+ * possibly garbled.
  */
 function tear({ offset, bytes }: Write, durable: SimBytes, random: SimRandom): void {
   const fate = random.between(0, 3);
@@ -238,19 +246,19 @@ function garble(bytes: SimBytes, { from, to }: Range, random: SimRandom): void {
 }
 
 /**
- * Bits that read differently from how they were written. They are kept apart from the bytes, so
- * that copies of the disk for the oracles show what was written, and so that it is known when the
- * rot is gone: with the file, after a truncation, or after a write to the same place.
+ * Injected bit flips. They are stored separately from the bytes so that the oracles' disk copies
+ * show what was written, and so that the simulator knows when the corruption is gone: after the
+ * file is removed or truncated, or the same offset is overwritten.
  */
 class Rot {
-  /** Flipped bits of each byte, by its offset. */
+  /** Maps a byte offset to the mask of its flipped bits. */
   readonly #masks = new Map<number, number>();
 
   get isThere(): boolean {
     return this.#masks.size > 0;
   }
 
-  /** A bit that is flipped twice is right again. */
+  /** Toggles a bit. Flipping the same bit twice restores it. */
   flip(offset: number, bit: number): void {
     const mask = (this.#masks.get(offset) ?? 0) ^ (1 << bit);
     if (mask === 0) this.#masks.delete(offset);
@@ -269,7 +277,7 @@ class Rot {
     return bytes;
   }
 
-  /** The bytes from `from` to `to` were overwritten or cut off. */
+  /** Clears the flips between `from` and `to`, after those bytes were overwritten or truncated. */
   clear(from: number, to = Number.POSITIVE_INFINITY): void {
     for (const place of this.#masks.keys()) {
       if (place >= from && place < to) this.#masks.delete(place);

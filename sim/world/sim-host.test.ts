@@ -19,7 +19,9 @@ clockContract('sim clock with drift', (body) => {
   return world.settle(body(world.node('n1').boot().clock));
 });
 
-/** Writes, syncs and sends frames endlessly, at random, and survives every fault. */
+/**
+ * A node that writes, syncs and sends random frames in an endless loop and tolerates every fault.
+ */
 async function busyNode(host: Host, self: Address, peers: readonly Address[]): Promise<void> {
   const heard = new Listener();
   const endpoint = await host.network.open(self, heard);
@@ -71,7 +73,7 @@ async function busyRun(seed: number): Promise<SimWorld> {
   return world;
 }
 
-test('the same seed is the same run, event by event; another seed is another', async () => {
+test('the same seed gives an identical run, and another seed a different run', async () => {
   for (const seed of [1, 2, 3]) {
     const [one, two] = [await busyRun(seed), await busyRun(seed)];
     ok(one.eventCount() > 1000, `${one.eventCount()} events`);
@@ -124,7 +126,7 @@ test('skew, drift and jumps move wall time; monotonic time never goes back', asy
   equal(Math.round(clock.monotonicMs() - from), 2100);
 });
 
-test('a timer counts by the quartz of its machine, even when that is slowed', async () => {
+test("a timer follows its machine's clock, even when that clock is slowed", async () => {
   const world = new SimWorld(1);
   const { clock } = world.node('n1').boot();
   const dueMs = clock.monotonicMs() + 1000;
@@ -159,7 +161,7 @@ test('after a crash no timer fires and no promise settles; the machine boots aga
   await world.settle(machine.boot().disk.list());
 });
 
-test('a paused node gets nothing until it goes on, and then everything in order', async () => {
+test('a paused node receives nothing until it resumes, then everything in order', async () => {
   const world = new SimWorld(1);
   const host = world.node('n1').boot();
   const fired: number[] = [];
@@ -176,7 +178,7 @@ test('a paused node gets nothing until it goes on, and then everything in order'
   ok(host.clock.monotonicMs() - from >= 1000, 'time went by');
 });
 
-test('a world without events reports that, with its seed', async () => {
+test('a world that runs out of events fails with its seed', async () => {
   const world = new SimWorld(77);
   await rejects(world.settle(new Promise(() => undefined)), /seed 77/);
 });

@@ -1,5 +1,5 @@
-// A simulated world: machines, one network and one virtual time, all driven by one seed. The nodes
-// that run in it are the real ones; only their hosts are simulated.
+// A simulated world: machines, one network and one virtual clock, all driven by one seed. The nodes
+// run the real product code; only their hosts are simulated.
 //
 //   const world = new SimWorld(42);
 //   const host = world.node('n1').boot();
@@ -7,9 +7,9 @@
 //   await world.runFor(5_000);              runs it for five virtual seconds
 //   world.node('n1').crash();
 //
-// The same seed and the same calls give the same run, event by event; traceHash() shows it. Nothing
-// happens in the world while nobody runs it. So await a promise of a node only through settle(), or
-// in code that itself runs inside a settle().
+// The same seed and the same calls give the same run, event by event, which `traceHash()` verifies.
+// The world advances only while a test runs it. Therefore await a node's promise only through
+// `settle()`, or in code that itself runs inside `settle()`.
 
 import { assert } from '../../src/base/assert.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';
@@ -20,7 +20,7 @@ import { SimRandom } from './sim-random.ts';
 import { SimTrace } from './sim-trace.ts';
 
 export interface SimOptions {
-  /** Number of last events and log lines that are kept for reports. */
+  /** Number of recent events and log lines that are kept for reports. */
   readonly linesKept?: number;
   /** Called with every line that a node logs. */
   readonly hear?: (line: LogLine) => void;
@@ -31,7 +31,7 @@ const SETTLE_MS_MAX = 600_000;
 
 export class SimWorld {
   readonly seed: number;
-  /** Random numbers for the test itself, independent of those of the nodes. */
+  /** RNG for the test itself, independent of the nodes' RNGs. */
   readonly random: SimRandom;
   readonly network: SimNetwork;
   readonly #dice: SimRandom;
@@ -58,7 +58,10 @@ export class SimWorld {
     return this.#events.nowMs;
   }
 
-  /** The machine of that name. The first call creates it, down and with an empty disk. */
+  /**
+   * Returns the machine with this name. The first call creates it, powered off and with an empty
+   * disk.
+   */
   node(name: string): SimMachine {
     let machine = this.#machines.get(name);
     if (machine === undefined) {
@@ -82,7 +85,7 @@ export class SimWorld {
     this.#events.after(ms, label, run);
   }
 
-  /** Resolves after `ms` of virtual time: for scripts that run inside a settle(). */
+  /** Resolves after `ms` of virtual time. Intended for code that runs inside `settle()`. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => this.after(ms, 'a script wakes', resolve));
   }
@@ -112,8 +115,8 @@ export class SimWorld {
   }
 
   /**
-   * Runs the world until `isSo()` is true, which is checked after every event. Rejects as settle()
-   * does.
+   * Runs the world until `condition()` returns true, checking after every event. Rejects in the
+   * same cases as `settle()`.
    */
   runUntil(isSo: () => boolean, withinMs = SETTLE_MS_MAX): Promise<void> {
     const limitUs = this.#events.nowUs + Math.ceil(withinMs * 1000);
@@ -126,7 +129,9 @@ export class SimWorld {
     });
   }
 
-  /** Hash of all events so far, as 16 hex digits: equal for equal runs only. */
+  /**
+   * Returns a hash of all events so far as 16 hex digits. Only identical runs have the same hash.
+   */
   traceHash(): string {
     return this.#trace.hash();
   }
@@ -136,7 +141,7 @@ export class SimWorld {
     return this.#trace.count;
   }
 
-  /** The last events, as text with the virtual time. */
+  /** Returns the most recent events as text, with their virtual times. */
   traceLines(): string[] {
     return this.#trace.lines();
   }

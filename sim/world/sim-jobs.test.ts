@@ -9,7 +9,7 @@ jobsContract('simulated jobs', (body) => {
   return world.settle(body(world.node('n1').boot({ test: runJob, other: runJob })));
 });
 
-test('a job dies with the life that started it', async () => {
+test('a job dies when the node that started it crashes', async () => {
   const world = new SimWorld(1);
   const machine = world.node('n1');
   const { jobs } = machine.boot({ test: runJob });

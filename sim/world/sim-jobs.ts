@@ -1,6 +1,7 @@
-// The background jobs of one life of a simulated node: the real code of each job, in this process,
-// on the simulated disk and in virtual time. They end with that life. Orders and results are
-// cloned, as between threads, so that tests notice what cannot be cloned.
+// The background jobs of one process run of a simulated node. Each job runs its real code in this
+// process, on the simulated disk and in virtual time, and ends when the node's process ends.
+// Requests and results are cloned as they are between threads, so that tests detect values that
+// cannot be cloned.
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Clock, Disk, Job, JobBody, Jobs } from '../../src/host/host.ts';
@@ -12,7 +13,10 @@ export class SimJobs implements Jobs {
   readonly #disk: Disk;
   readonly #clock: Clock;
   readonly #bodies: JobBodies;
-  /** By job name: resolves when the last job that was started is over. */
+  /**
+   * Maps a job name to a promise that resolves when the most recently started job with that name
+   * has finished.
+   */
   readonly #lastTurns = new Map<string, Promise<unknown>>();
   readonly #open = new Set<{ pacer: JobPacer; reject(error: KvorumError): void }>();
   #isClosed = false;
@@ -39,7 +43,7 @@ export class SimJobs implements Jobs {
           (answer) => resolve(structuredClone(answer)),
           reject,
         );
-        // An aborted job may never end, so the next one does not wait for it.
+        // An aborted job may never finish, so the next job does not wait for it.
         await Promise.race([answered, aborted.promise]);
       }
       this.#open.delete(job);

@@ -1,15 +1,15 @@
-// One life of a simulated node, from boot to crash. Every timer, frame and disk operation reaches
-// the node through this class, so that
+// One process run of a simulated node, from boot to crash. Every timer, frame and disk operation
+// reaches the node through this class, so that
 //
-// - nothing reaches it after a crash: callbacks do not run, and promises stay pending;
-// - everything waits while it is paused (as by SIGSTOP or a long garbage collection), and arrives
-//   in order when it resumes, although time has passed.
+// - nothing reaches the node after a crash: callbacks do not run, and promises stay pending;
+// - everything waits while the node is paused (as by SIGSTOP or a long garbage collection), and
+//   arrives in order when it resumes, although time has passed.
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Timer } from '../../src/host/host.ts';
 import type { SimEvents } from './sim-events.ts';
 
-/** Distance of events that must stay in order: one microsecond, and one for rounding. */
+/** Spacing between events that must stay in order: one microsecond, plus one for rounding. */
 export const IN_LINE_MS = 0.002;
 
 const NEVER: Timer = { cancel() {} };
@@ -18,7 +18,7 @@ export class SimLife {
   readonly node: string;
   readonly #events: SimEvents;
   #isAlive = true;
-  /** Callbacks that wait while the node is paused; undefined if it is not. */
+  /** Callbacks that are deferred while the node is paused; undefined if the node is not paused. */
   #held: (() => void)[] | undefined;
 
   constructor(node: string, events: SimEvents) {
@@ -38,15 +38,15 @@ export class SimLife {
     return this.#events.nowMs;
   }
 
-  /** Calls `run` after `delayMs` of the world's time, if this life has not ended by then. */
+  /** Calls `run` after `delayMs` of world time, unless the process has ended by then. */
   after(delayMs: number, label: string, run: () => void): Timer {
     if (!this.#isAlive) return NEVER;
     return this.#events.after(delayMs, `${this.node} ${label}`, () => this.deliver(run));
   }
 
   /**
-   * Calls `act` after `delayMs`. The promise settles with its result or error, or never if the life
-   * ends.
+   * Calls `act` after `delayMs`. The promise settles with its result or error, or stays pending if
+   * the process ends first.
    */
   perform<T>(delayMs: number, label: string, act: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -61,7 +61,10 @@ export class SimLife {
     });
   }
 
-  /** Calls `run` now, or on resume() if the node is paused; never after the end of this life. */
+  /**
+   * Calls `run` immediately, or on `resume()` if the node is paused. Does nothing after the process
+   * has ended.
+   */
   deliver(run: () => void): void {
     if (!this.#isAlive) return;
     if (this.#held !== undefined) this.#held.push(run);

@@ -13,18 +13,18 @@ export interface LinkQuality {
   readonly tailMs: number;
   readonly lossChance: number;
   readonly duplicateChance: number;
-  /** Chance that a frame may overtake earlier ones. The others stay in order. */
+  /** Probability that a frame may overtake earlier frames. All other frames stay in order. */
   readonly reorderChance: number;
-  /** Chance that a node is told (onLost) that a peer does not listen. */
+  /** Probability that a node is notified through `onLost` that a peer is not listening. */
   readonly lossNoticeChance: number;
   /**
-   * Whether frames share the fate of their connection, as with TCP: what a cut swallows arrives
-   * after it, perhaps seconds late, and nothing reaches a node that was sent to its last life.
+   * Whether frames are tied to their connection, as with TCP: frames caught in a cut arrive after
+   * it, possibly seconds late, and frames sent to a node's previous process never arrive.
    */
   readonly isLikeTcp: boolean;
 }
 
-/** A healthy data center: no losses and no reordering. */
+/** A link in a healthy data center, with no loss and no reordering. */
 export const QUIET_LINK: LinkQuality = {
   delayMsMin: 0.1,
   delayMsMean: 0.1,
@@ -38,14 +38,14 @@ export const QUIET_LINK: LinkQuality = {
 };
 
 export class SimLink {
-  /** Differences from the general quality of the network. */
+  /** This link's overrides of the network's default quality. */
   own: Partial<LinkQuality> = {};
   isCut = false;
   #lastArrivalMs = 0;
 
   /**
-   * Draws the delay of a frame that is sent now. Frames that stay in order arrive after the
-   * previous one.
+   * Returns a random delay for a frame that is sent at `nowMs`. An in-order frame always arrives
+   * after the previous in-order frame.
    */
   drawDelayMs(quality: LinkQuality, nowMs: number, random: SimRandom): number {
     let delayMs = quality.delayMsMin + random.exponential(quality.delayMsMean);

@@ -1,5 +1,6 @@
-// One simulated server: a disk and a hardware clock that survive crashes, and the current run of
-// its node. A test boots the machine, starts a node on the host that it gets, and crashes it.
+// One simulated server: a disk and a hardware clock that survive crashes, and the current process
+// run of its node. A test boots the machine, starts a node on the returned host, and crashes the
+// machine.
 
 import { assert } from '../../src/base/assert.ts';
 import type { Host, Log, LogFields } from '../../src/host/host.ts';
@@ -31,17 +32,20 @@ export interface LogLine {
   readonly fields: LogFields;
 }
 
-/** Background jobs of a node; on the real host: FILTERED_JOBS. */
+/** The background jobs of a node. The real host uses `FILTERED_JOBS`. */
 const JOB_BODIES: JobBodies = { flush, scrub, compaction };
 
-/** Built-in merge functions only: modules of users would be loaded from the real file system. */
+/**
+ * Only the built-in merge functions are available, because user modules would be loaded from the
+ * real file system.
+ */
 const GUEST_BODIES: JobBodies = { merge };
 
 export class SimMachine {
   readonly name: string;
-  /** Survives crashes; disk faults are set here. */
+  /** The machine's disk, which survives crashes. Tests inject disk faults here. */
   readonly directory: SimDirectory;
-  /** Survives crashes; skew, drift and jumps are set here. */
+  /** The machine's hardware clock, which survives crashes. Tests set skew, drift and jumps here. */
   readonly quartz: SimQuartz;
   readonly #around: Surroundings;
   #life: SimLife | undefined;
@@ -63,8 +67,8 @@ export class SimMachine {
   }
 
   /**
-   * Starts a new life of the machine. The host works until crash(); the next boot() returns another
-   * one.
+   * Starts a new process run on the machine. The returned host works until `crash()`; the next
+   * `boot()` returns a new host.
    */
   boot(bodies = JOB_BODIES): Host {
     assert(this.#life === undefined, `${this.name} is down before it boots`);
@@ -87,8 +91,8 @@ export class SimMachine {
   }
 
   /**
-   * Ends the current life: none of its callbacks runs and none of its promises settles any more.
-   * Bytes that were not synced are kept, lost or damaged. Does nothing if the machine is down.
+   * Ends the current process run: none of its callbacks run and none of its promises settle
+   * afterwards. Unsynced bytes are kept, lost or corrupted. Does nothing if the machine is down.
    */
   crash(): void {
     const life = this.#life;
@@ -100,7 +104,9 @@ export class SimMachine {
     this.#around.network.crash(life);
   }
 
-  /** Frames, timers and disk operations wait until resume(), while time passes. */
+  /**
+   * Pauses the node: frames, timers and disk operations wait until `resume()`, while time passes.
+   */
   pause(): void {
     this.#life?.pause();
   }
@@ -109,7 +115,7 @@ export class SimMachine {
     this.#life?.resume();
   }
 
-  /** Replaces the disk by an empty one; only while the machine is down. */
+  /** Replaces the disk with an empty disk. The machine must be down. */
   wipeDisk(): void {
     assert(this.#life === undefined, `${this.name} is down when its disk is replaced`);
     this.#around.events.note(`${this.name} gets a new disk`);

@@ -37,7 +37,7 @@ async function twoPeers(seed: number): Promise<{ world: SimWorld; one: Peer; two
   return { world, one: await peerIn(world, 'n1'), two: await peerIn(world, 'n2') };
 }
 
-test('a one-way cut is silent and leaves the way back open', async () => {
+test('a one-way cut is silent and leaves the reverse direction open', async () => {
   const { world, one, two } = await twoPeers(1);
   world.network.cut('n1', 'n2');
   one.endpoint.send(two.endpoint.address, Buffer.from('lost'));
@@ -51,7 +51,7 @@ test('a one-way cut is silent and leaves the way back open', async () => {
   deepEqual(two.heard.frames.map(String), ['healed']);
 });
 
-test('a partition catches the frames that are on their way', async () => {
+test('a partition drops the frames that are in flight', async () => {
   const { world, one, two } = await twoPeers(1);
   one.endpoint.send(two.endpoint.address, Buffer.from('too late'));
   world.network.partition(['n1'], ['n2', 'n3']);
@@ -59,7 +59,7 @@ test('a partition catches the frames that are on their way', async () => {
   equal(two.heard.frames.length, 0);
 });
 
-test('what a cut swallows may arrive after it, in order', async () => {
+test('frames caught in a cut may arrive after it, in order', async () => {
   const { world, one, two } = await twoPeers(1);
   const send = (text: string) => one.endpoint.send(two.endpoint.address, Buffer.from(text));
   world.network.setQuality({ isLikeTcp: true });
@@ -77,7 +77,7 @@ test('what a cut swallows may arrive after it, in order', async () => {
   deepEqual(two.heard.frames.map(String), ['before', 'on its way', 'during', 'after']);
 });
 
-test('a connection that breaks loses what is on its way, and both ends hear of it', async () => {
+test('a connection reset loses in-flight frames and notifies both ends', async () => {
   const { world, one, two } = await twoPeers(1);
   const send = (text: string) => one.endpoint.send(two.endpoint.address, Buffer.from(text));
   two.endpoint.send(one.endpoint.address, Buffer.from('hello'));
@@ -91,7 +91,7 @@ test('a connection that breaks loses what is on its way, and both ends hear of i
   deepEqual(two.heard.frames.map(String), ['before', 'after']);
 });
 
-test('a node that starts again gets nothing that was sent to its last life', async () => {
+test('a restarted node receives nothing that was sent to its previous process', async () => {
   const { world, one, two } = await twoPeers(1);
   world.network.setQuality({ isLikeTcp: true, delayMsMin: 500 });
   one.endpoint.send(two.endpoint.address, Buffer.from('old'));
@@ -105,7 +105,7 @@ test('a node that starts again gets nothing that was sent to its last life', asy
   deepEqual(again.heard.frames.map(String), ['new']);
 });
 
-test('an isolated node hears nobody until it rejoins', async () => {
+test('an isolated node receives nothing until it rejoins', async () => {
   const { world, one, two } = await twoPeers(1);
   world.network.isolate('n2');
   one.endpoint.send(two.endpoint.address, Buffer.from('lost'));
@@ -128,7 +128,7 @@ test('a crash is noticed by connected peers, but not across a cut', async () => 
   }
 });
 
-test('frames to a paused node arrive when it goes on', async () => {
+test('frames to a paused node arrive when it resumes', async () => {
   const { world, one, two } = await twoPeers(1);
   world.node('n2').pause();
   for (const text of ['a', 'b', 'c']) one.endpoint.send(two.endpoint.address, Buffer.from(text));
@@ -139,7 +139,7 @@ test('frames to a paused node arrive when it goes on', async () => {
   deepEqual(two.heard.frames.map(String), ['a', 'b', 'c']);
 });
 
-test('a bad link loses, doubles, delays and reorders as told', async () => {
+test('a bad link loses, duplicates, delays and reorders frames as configured', async () => {
   const { world, one, two } = await twoPeers(1);
   const sent = 2000;
   world.network.setLink('n1', 'n2', {

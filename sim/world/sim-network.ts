@@ -4,10 +4,10 @@
 // and reordering. A link can also be cut, in one direction or both. All of this can change while
 // the world runs. A frame is lost, or late, if its link is cut when it is sent or when it arrives.
 //
-// If a peer has crashed or does not listen, the sender gets onLost() after a while, as after a
-// reset of the connection. A cut link is silent, like a pulled cable, and its connections stay
-// silent for a while after it is healed (sim-connection.ts). reset() breaks the connections of two
-// nodes that both live, as a firewall does that has forgotten them.
+// If a peer has crashed or is not listening, the sender gets `onLost()` after a delay, as after a
+// connection reset. A cut link is silent, like a pulled cable, and its connections stay silent for
+// a while after it is restored (sim-connection.ts). `reset()` breaks the connections between two
+// running nodes, like a firewall that has dropped its connection state.
 
 import { crc32 } from '../../src/base/checksum.ts';
 import { KvorumError } from '../../src/base/errors.ts';
@@ -39,7 +39,7 @@ export class SimNetwork implements Carrier {
     this.#random = random;
   }
 
-  /** The network as one life of a node sees it. */
+  /** Returns the network interface for one process run of a node. */
   seenBy(life: SimLife): Network {
     return {
       open: (address, receiver, bind = address) =>
@@ -50,12 +50,12 @@ export class SimNetwork implements Carrier {
     };
   }
 
-  /** Sets the quality of all links without a quality of their own. */
+  /** Sets the default quality, which applies to all links without overrides. */
   setQuality(quality: Partial<LinkQuality>): void {
     this.#quality = { ...QUIET_LINK, ...quality };
   }
 
-  /** Sets the quality of one link in one direction, where it differs from the general one. */
+  /** Overrides the default quality for one link in one direction. */
   setLink(from: string, to: string, quality: Partial<LinkQuality>): void {
     this.#link(from, to).own = quality;
   }
@@ -82,7 +82,10 @@ export class SimNetwork implements Carrier {
     this.cutAll(others, group);
   }
 
-  /** Cuts a node off from all others, even those that start later, until rejoin() or healAll(). */
+  /**
+   * Cuts a node off from all other nodes, including nodes that start later, until `rejoin()` or
+   * `healAll()`.
+   */
   isolate(node: string): void {
     this.#isolated.add(node);
     this.#events.note(`isolate ${node}`);
@@ -93,7 +96,7 @@ export class SimNetwork implements Carrier {
     this.#events.note(`rejoin ${node}`);
   }
 
-  /** Heals every link, and gives every link the general quality again. */
+  /** Restores all cut links and removes all quality overrides. */
   healAll(): void {
     for (const link of this.#links.values()) {
       link.isCut = false;
@@ -103,7 +106,10 @@ export class SimNetwork implements Carrier {
     this.#events.note('heal all');
   }
 
-  /** Breaks the connections between two nodes. What is on its way is lost, and both notice. */
+  /**
+   * Breaks the connections between two nodes. Frames in flight are lost, and both nodes are
+   * notified.
+   */
   reset(one: string, other: string): void {
     this.#events.note(`reset ${one}-${other}`);
     for (const endpoint of this.#endpoints.values()) {
@@ -126,7 +132,7 @@ export class SimNetwork implements Carrier {
     return [...this.#endpoints.keys()];
   }
 
-  /** A life has ended: closes its endpoints, and may notify their peers. */
+  /** Closes the endpoints of a process that has ended, and may notify their peers. */
   crash(life: SimLife): void {
     for (const endpoint of [...this.#endpoints.values()]) {
       if (endpoint.life === life) this.drop(endpoint);
@@ -172,7 +178,7 @@ export class SimNetwork implements Carrier {
   }
 
   #arrive(from: SimEndpoint, to: Address, frame: Buffer, connection: SimConnection): void {
-    // Whoever has the address by now does not know the connection.
+    // The process that now owns the address does not know this connection.
     if (connection.isReset) {
       if (!connection.isGivenUp) this.#noticeLoss(from, to);
       return;
@@ -202,8 +208,8 @@ export class SimNetwork implements Carrier {
   }
 
   /**
-   * Tells `endpoint` after a delay that it lost its connection to `peer`. Only one notice is
-   * pending at a time.
+   * Notifies `endpoint`, after a delay, that it has lost its connection to `peer`. At most one
+   * notification per peer is pending.
    */
   #noticeLoss(endpoint: SimEndpoint, peer: Address): void {
     const [from, to] = [nodeOf(peer), endpoint.life.node];
@@ -230,13 +236,16 @@ export class SimNetwork implements Carrier {
   }
 }
 
-/** A machine has one address, its name, and may bind to `0.0.0.0` too. */
+/**
+ * Throws unless the addresses belong to the machine. A machine's only address is its name, but it
+ * may also bind to `0.0.0.0`.
+ */
 function checkOwn({ node }: SimLife, address: Address, bind: Address): void {
   if (nodeOf(address) === node && [node, '0.0.0.0'].includes(nodeOf(bind))) return;
   throw new KvorumError('BAD_OPTION', `${node} cannot listen on ${bind}`, `Use ${node}:port.`);
 }
 
-/** The host part of an address. Names of nodes have no brackets. */
+/** Returns the host part of an address. Node names never contain brackets. */
 function nodeOf(address: Address): string {
   return address.slice(0, address.lastIndexOf(':'));
 }

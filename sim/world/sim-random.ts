@@ -1,12 +1,13 @@
-// Random numbers from a seed: sfc32 (Chris Doty-Humphrey, PractRand) has 128 bits of state, needs
+// A seeded RNG. It uses sfc32 (Chris Doty-Humphrey, PractRand), which has 128 bits of state, needs
 // four additions per number, and passes the usual statistical tests.
 //
-// fork(label) gives an independent stream, which depends on the seed and the labels but not on how
-// many numbers were drawn before. Each node and each purpose has its own stream. So an additional
-// draw in one place does not change all others, and a failing seed stays comparable after small
-// changes.
+// `fork(label)` returns an independent stream that depends on the seed and the labels, but not on
+// how many numbers were generated before. Each node and each purpose has its own stream, so an
+// extra random number in one place does not shift the other streams, and a failing seed stays
+// comparable after small code changes.
 //
-// Uses only + - * / and bit operations: the result of Math.log may differ between versions of V8.
+// The code uses only + - * / and bit operations, because the result of `Math.log` may differ
+// between V8 versions.
 
 import { assert } from '../../src/base/assert.ts';
 import type { Random } from '../../src/host/host.ts';
@@ -28,7 +29,7 @@ export class SimRandom implements Random {
     for (let n = 0; n < WARM_UP_DRAWS; n++) this.u32();
   }
 
-  /** The stream of that label below this one; the same label gives the same stream. */
+  /** Returns the child stream with this label. The same label always gives the same stream. */
   fork(label: string): SimRandom {
     return new SimRandom(`${this.#path}/${label}`);
   }
@@ -48,17 +49,20 @@ export class SimRandom implements Random {
     return bytes;
   }
 
-  /** 0 <= x < 1. */
+  /** Returns a uniform number x with 0 <= x < 1. */
   unit(): number {
     return this.u32() / 2 ** 32;
   }
 
-  /** True with probability `p`. Always draws one number, so that `p` does not shift the stream. */
+  /**
+   * Returns true with probability `p`. Always consumes one number, so that `p` does not shift the
+   * stream.
+   */
   chance(p: number): boolean {
     return this.unit() < p;
   }
 
-  /** A whole number from `low` to `high`, both included. */
+  /** Returns an integer from `low` to `high`, inclusive. */
   between(low: number, high: number): number {
     assert(low <= high, `${low} <= ${high}`);
     return low + Math.floor(this.unit() * (high - low + 1));
@@ -69,7 +73,7 @@ export class SimRandom implements Random {
     return list[this.between(0, list.length - 1)] as T;
   }
 
-  /** A new list in random order (Fisher-Yates). */
+  /** Returns a shuffled copy of the list (Fisher-Yates). */
   shuffle<T>(list: readonly T[]): T[] {
     const shuffled = [...list];
     for (let last = shuffled.length - 1; last > 0; last--) {
@@ -80,8 +84,8 @@ export class SimRandom implements Random {
   }
 
   /**
-   * An approximately exponential distribution: −log2(u) is interpolated linearly between powers of
-   * two (0 … 32), whose mean is 1.5 instead of 1.44.
+   * Returns an approximately exponentially distributed number. −log2(u) is interpolated linearly
+   * between powers of two (0 … 32), which has a mean of 1.5 instead of 1.44.
    */
   exponential(mean: number): number {
     const draw = this.u32() | 1;
@@ -91,7 +95,7 @@ export class SimRandom implements Random {
   }
 }
 
-/** FNV-1a with another basis, then the finalizer of MurmurHash3. */
+/** Hashes the text with FNV-1a and the given basis, followed by the MurmurHash3 finalizer. */
 function hashOf(text: string, basis: number): number {
   let hash = basis;
   for (let at = 0; at < text.length; at++) {

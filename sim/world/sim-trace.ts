@@ -1,4 +1,5 @@
-// Records what happens in a simulated world: a hash of all events, and the text of the last ones.
+// Records what happens in a simulated world: a hash of all events, and the text of the most recent
+// events.
 //
 // Two runs of a seed are identical if and only if their hashes are equal. A difference means that
 // something bypassed the host seam. The hash combines time and text of every event in two lanes of
@@ -41,7 +42,7 @@ export class SimTrace {
       .join('');
   }
 
-  /** The last events, oldest first, each with its virtual time in milliseconds. */
+  /** Returns the most recent events, oldest first, each with its virtual time in milliseconds. */
   lines(): string[] {
     const kept = Math.min(this.#count, this.#linesKept);
     return Array.from({ length: kept }, (_, n) => {

@@ -22,7 +22,7 @@ test('a rule that denies a Redis command also denies its KV equivalent', () => {
   equal(denied('+@read +kv.put +kv.del -del'), 'kv.del');
 });
 
-test('rules about SELECT confine requests that name their keyspace', () => {
+test('SELECT rules also restrict requests that name their keyspace', () => {
   const selectable = (rules: string) => [0, 1, 2].filter((n) => rightsOf(rules).maySelect(n));
   deepEqual(selectable('+@all -select'), [0]);
   deepEqual(selectable('+@all -@connection'), [0]);
@@ -45,7 +45,7 @@ test('a user may have tens of thousands of patterns, but only a thousand selecto
   throws(() => userWith('(+get) '.repeat(1_001)), /at most 1000 selectors/);
 });
 
-test('a user that may read and write `*` beside other patterns is read back', () => {
+test('a user with read and write access to `*` and other patterns round-trips', () => {
   for (const rules of ['%R~* %W~* ~a', '%R~* ~a %W~*', '%RW~* %R~a', '(%RW~* ~a +get)']) {
     deepEqual(userFrom('u', rulesOf(userWith(rules))), userWith(rules), rules);
   }

@@ -1,18 +1,22 @@
-// What a user may do, prepared so that each command costs a look-up and a comparison for each key.
+// A user's permissions, compiled so that checking a command costs one look-up plus one comparison
+// per key.
 
 import { asciiLowerCase } from '../base/byte-text.ts';
 import { Glob } from '../base/glob.ts';
 import type { Selector, User } from './user.ts';
 import { type CommandCatalog, hasSubcommands } from './user-rules.ts';
 
-/** A key of a command. If that neither reads nor writes it, it tells whether it exists. */
+/**
+ * A key that a command accesses. A command that neither reads nor writes the key only reveals
+ * whether it exists.
+ */
 export interface KeyUse {
   readonly key: Buffer;
   readonly reads: boolean;
   readonly writes: boolean;
 }
 
-/** A channel to publish to or to listen to, or with `isPattern` all that match. */
+/** A channel that a command publishes or subscribes to; with `isPattern`, all matching channels. */
 export interface ChannelUse {
   readonly channel: Buffer;
   readonly isPattern: boolean;
@@ -21,20 +25,23 @@ export interface ChannelUse {
 /** A command, and everything that it uses. */
 export interface CommandUse {
   readonly command: string;
-  /** For rules such as `+select|0`. */
+  /** The command's first argument, for rules such as `+select|0`. */
   readonly firstArgument?: Buffer | undefined;
   readonly keys?: readonly KeyUse[];
   readonly channels?: readonly ChannelUse[];
-  /** The numbers of the keyspaces; `all` for FLUSHALL. */
+  /** The numbers of the keyspaces that the command accesses; `all` for FLUSHALL. */
   readonly keyspaces?: readonly number[] | 'all';
 }
 
-/** What a user lacks: the right to the command, or to one of its keyspaces, keys or channels. */
+/**
+ * The permission that a user is missing: for the command, or for one of its keyspaces, keys or
+ * channels.
+ */
 export type Denial =
   | { readonly kind: 'command' }
   | { readonly kind: 'database' | 'key' | 'channel'; readonly name: Buffer };
 
-/** The rights of one selector. */
+/** The compiled permissions of one selector. */
 interface Area extends CommandRights {
   readonly keys: 'all' | readonly KeyTest[];
   readonly channels: 'all' | readonly ChannelTest[];
@@ -43,7 +50,9 @@ interface Area extends CommandRights {
 
 interface CommandRights {
   readonly commands: ReadonlySet<string>;
-  /** By command: the first arguments, in lower case, with which it is allowed all the same. */
+  /**
+   * Maps a denied command to the first arguments, in lower case, with which it is still allowed.
+   */
   readonly firstArguments: ReadonlyMap<string, ReadonlySet<string>>;
   /** Whether a rule denies SELECT, or limits it to some arguments. */
   readonly restrictsSelect: boolean;
@@ -63,8 +72,8 @@ interface KeyTest {
 const NO_COMMAND: Denial = { kind: 'command' };
 
 /**
- * The Redis command that gives the same access as a command of Kvorum. Rules that were written for
- * Redis do not know the second name, which must not be a way around them.
+ * Maps each Kvorum command to the Redis command that gives the same access. Rules written for Redis
+ * do not name the Kvorum command, which must not bypass them.
  */
 const REDIS_EQUIVALENTS: ReadonlyMap<string, string> = new Map([
   ['kv.get', 'get'],
@@ -76,7 +85,7 @@ const REDIS_EQUIVALENTS: ReadonlyMap<string, string> = new Map([
 ]);
 
 export class Rights {
-  /** Whether the user may do everything, so that nothing else need be asked. */
+  /** Whether the user may do everything, so that no further check is needed. */
   readonly mayAll: boolean;
   /** Whether the user may run all commands of the category @admin. */
   readonly isAdmin: boolean;
@@ -98,8 +107,8 @@ export class Rights {
   }
 
   /**
-   * Whether a request that names its keyspace may use that keyspace. Redis confines a user to
-   * database 0 with `-select`, and such a request must not be a way around that rule.
+   * Returns whether a request that names its keyspace may use it. Redis confines a user to database
+   * 0 with `-select`, and such a request must not bypass that rule.
    */
   maySelect(keyspace: number): boolean {
     if (keyspace === 0 || !this.#areas.some(({ restrictsSelect }) => restrictsSelect)) return true;
@@ -107,7 +116,10 @@ export class Rights {
     return this.denial({ command: 'select', firstArgument, keyspaces: [keyspace] }) === undefined;
   }
 
-  /** Undefined if one selector allows the command together with everything that it uses. */
+  /**
+   * Returns why a command is denied, or undefined if one selector allows it together with
+   * everything that it uses.
+   */
   denial(use: CommandUse): Denial | undefined {
     if (this.mayAll) return undefined;
     const { keys = [], channels = [] } = use;
@@ -126,7 +138,7 @@ export class Rights {
       furthest = Math.max(furthest, key, channel);
     }
     if (furthest < 0) return denial;
-    // No command has both.
+    // No command has both keys and channels.
     const [key, channel] = [keys[furthest]?.key, channels[furthest]?.channel];
     return key === undefined
       ? { kind: 'channel', name: channel as Buffer }
@@ -141,7 +153,10 @@ function allowsCommand(area: Area, { command, firstArgument }: CommandUse): bool
   return allowed.has(asciiLowerCase(firstArgument.toString('latin1')));
 }
 
-/** As Valkey names it: its number, or the command if that uses all keyspaces. */
+/**
+ * Returns the first denied keyspace as Valkey reports it: its number, or the command name if the
+ * command uses all keyspaces.
+ */
 function firstDeniedKeyspace(area: Area, { command, keyspaces }: CommandUse): string | undefined {
   const allowed = area.keyspaces;
   if (allowed === 'all') return undefined;
@@ -149,7 +164,7 @@ function firstDeniedKeyspace(area: Area, { command, keyspaces }: CommandUse): st
   return keyspaces?.find((keyspace) => !allowed.includes(keyspace))?.toString();
 }
 
-/** The index of the first key that no pattern allows; -1 if there is none. */
+/** Returns the index of the first key that no pattern allows, or -1. */
 function firstDenied(tests: readonly KeyTest[], uses: readonly KeyUse[]): number {
   return uses.findIndex(({ key, reads, writes }) => {
     return !tests.some(({ glob, mayRead, mayWrite }) => {
@@ -158,7 +173,10 @@ function firstDenied(tests: readonly KeyTest[], uses: readonly KeyUse[]): number
   });
 }
 
-/** A pattern is allowed only as it stands in the rules, because it could match more. */
+/**
+ * Returns the index of the first denied channel, or -1. A pattern subscription must equal a rule's
+ * pattern exactly, because it could otherwise match more.
+ */
 function firstDeniedChannel(
   tests: readonly ChannelTest[],
   channels: readonly ChannelUse[],
@@ -170,12 +188,15 @@ function firstDeniedChannel(
   });
 }
 
-/** Applies the rules about commands in their order. */
+/** Applies the command rules of a selector in order. */
 function commandRightsOf({ allowsAll, rules }: Selector, catalog: CommandCatalog): CommandRights {
   const { categories } = catalog;
   const commands = new Set<string>(allowsAll ? categories.keys() : []);
   const firstArguments = new Map<string, Set<string>>();
-  /** Commands that a rule allows by name, after the last rule that denies their equivalent. */
+  /**
+   * Kvorum commands that a rule allows by name after the last rule that denies their Redis
+   * equivalent.
+   */
   const named = new Set<string>();
   let restrictsSelect = false;
   for (const rule of rules) {

@@ -1,17 +1,20 @@
-// A selector while the words of ACL SETUSER are applied to it. Each word takes constant time, so
-// that a user with thousands of rules is read as quickly as its text.
+// A mutable selector to which the words of ACL SETUSER are applied. Each word takes constant time,
+// so that parsing a user with thousands of rules takes linear time.
 
 import type { KeyPattern, Selector } from './user.ts';
 
 export class SelectorDraft {
-  /** By pattern. */
+  /** The key patterns, by their text. */
   keys: 'all' | Map<string, KeyPattern>;
   channels: 'all' | Set<string>;
   keyspaces: Selector['keyspaces'];
   #allowsAll: boolean;
   /** Maps the subject of each command rule to the rule, in the order of the rules. */
   readonly #rules = new Map<string, string>();
-  /** Maps a command to the subjects of rules about its subcommands. Some may have been removed. */
+  /**
+   * Maps a command to the subjects of the rules about its subcommands. Some of these rules may have
+   * been removed since.
+   */
   readonly #subcommands = new Map<string, string[]>();
 
   constructor({ keys, channels, keyspaces, allowsAll, rules }: Selector) {
@@ -28,7 +31,10 @@ export class SelectorDraft {
     this.#subcommands.clear();
   }
 
-  /** A rule such as `-client` replaces the earlier rules about `client` and about `client|id`. */
+  /**
+   * Adds a command rule. A rule such as `-client` replaces the earlier rules about `client` and
+   * `client|id`.
+   */
   addCommandRule(rule: string): void {
     const subject = rule.slice(1);
     for (const each of [subject, ...(this.#subcommands.get(subject) ?? [])]) {
@@ -42,7 +48,7 @@ export class SelectorDraft {
       subjects.push(subject);
       this.#subcommands.set(command, subjects);
     }
-    // Before the first exception, a rule that repeats what holds anyway says nothing.
+    // Drops leading rules that only repeat the default, because they have no effect.
     for (const [first, text] of this.#rules) {
       if (text.startsWith('+') !== this.#allowsAll) break;
       this.#rules.delete(first);

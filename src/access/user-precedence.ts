@@ -1,11 +1,12 @@
-// Which definition of a user applies. A user can be defined in the settings of a node
+// Decides which definition of a user applies. A user can be defined in the settings of a node
 // (acl-file, password-file) and in a record of the cluster (ACL SETUSER, ACL DELUSER). The latest
 // change wins:
 //
 //   ACL SETUSER, ACL DELUSER      writes the record, which overrides the settings on all nodes
 //   a user's settings change      the node that reads the change overwrites the record with it
 //
-// A node tells a change from a mere restart by comparing its settings with those that it read last.
+// A node distinguishes a change from a mere restart by comparing its settings with those that it
+// read last.
 
 import { DEFAULT_USER, OPEN_USER, rulesOf, type User, type UserRecord } from './user.ts';
 import { userFrom } from './user-rules.ts';
@@ -15,8 +16,9 @@ export function toRecord(user: User): UserRecord {
 }
 
 /**
- * The users that were added to the settings, changed, or removed (then without rules). Removing
- * `default` is no change: a node that starts without its password file must not open the cluster.
+ * Returns the users that were added to the settings, changed, or removed (then without rules).
+ * Removing `default` does not count, because a node that starts without its password file must not
+ * open the cluster.
  */
 export function changedSettings(
   before: readonly UserRecord[],
@@ -30,7 +32,7 @@ export function changedSettings(
   ];
 }
 
-/** The records of the cluster after these changes of the settings. No record is added. */
+/** Applies changes of the settings to the cluster's existing records. No record is added. */
 export function overwriteRecords(
   records: readonly UserRecord[],
   changes: readonly UserRecord[],
@@ -39,7 +41,7 @@ export function overwriteRecords(
   return records.map((record) => byName.get(record.name) ?? record);
 }
 
-/** The users that apply, by name. */
+/** Returns the effective users, by name. */
 export function effectiveUsers(
   configured: readonly User[],
   records: readonly UserRecord[],

@@ -1,8 +1,7 @@
-// Applies the words of ACL SETUSER to a user. Words and errors are those of Redis 7, because tools
-// and the ACL files of other servers are written for them. The database rules are those of
-// Valkey 9.
+// Applies the words of ACL SETUSER to a user. Syntax and errors follow Redis 7, because tools and
+// the ACL files of other servers are written for it. The database rules follow Valkey 9.
 //
-// Passwords in plain text (`>secret`) do not arrive here: who takes them has hashed them before.
+// Plaintext passwords (`>secret`) never reach this module, because callers hash them first.
 
 import { asciiLowerCase } from '../base/byte-text.ts';
 import { SelectorDraft } from './selector-draft.ts';
@@ -10,16 +9,16 @@ import type { Selector, User } from './user.ts';
 import { newUser } from './user.ts';
 
 export interface CommandCatalog {
-  /** The categories of each command and subcommand, by its name: `get`, `client|id`. */
+  /** Maps the name of each command and subcommand (`get`, `client|id`) to its categories. */
   readonly categories: ReadonlyMap<string, readonly string[]>;
   /**
-   * Commands of Redis and Valkey that Kvorum lacks. A rule about them is accepted and has no
-   * effect, whereas a name that no server knows is reported as a typing error.
+   * Commands of Redis and Valkey that Kvorum does not support. A rule about them is accepted and
+   * has no effect, whereas a name that no server knows is reported as a typo.
    */
   readonly missing: ReadonlySet<string>;
 }
 
-/** What Redis says after `Error in ACL SETUSER modifier '…': `. */
+/** The Redis error texts that follow `Error in ACL SETUSER modifier '…': `. */
 const UNKNOWN_COMMAND = 'Unknown command or category name in ACL';
 const SYNTAX = 'Syntax error';
 const NO_SUCH_PASSWORD = 'The password you are trying to remove from the user does not exist';
@@ -34,10 +33,15 @@ const NEEDLESS_CHANNELS =
   "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not " +
   "have any effect. Try 'resetchannels' to start with an empty list of channels";
 
-/** Each selector has its own set of commands, and a request may be checked against all of them. */
+/**
+ * Maximum number of selectors per user. Each has its own set of commands, and a request may be
+ * checked against all of them.
+ */
 const SELECTORS_MAX = 1_000;
 
-/** Thrown for a word that cannot be applied. Its message is that of Redis, as a byte string. */
+/**
+ * Thrown for a word that cannot be applied. Its message is the Redis error text, as a byte string.
+ */
 export class RuleError extends Error {}
 
 export function wrongWord(word: string, why: string): RuleError {
@@ -49,14 +53,15 @@ export function noSuchPassword(word: string): RuleError {
 }
 
 /**
- * SHA-256 as Redis writes it, or scrypt as server/access/passwords.ts does, with parameters for
- * which a login takes neither much memory nor many seconds.
+ * Matches a password hash: SHA-256 as Redis writes it, or scrypt as server/access/passwords.ts
+ * writes it, with parameters that bound the memory and time of a login.
  */
 const SECRET = /^([0-9a-f]{64}|scrypt:1[0-4]:8:[1-9]:[\w-]{22}:[\w-]{43})$/;
 
 /**
- * The user after these words, in their order. Throws RuleError; then none of them counts. Without a
- * catalog all names of commands are accepted, as those that another release has written.
+ * Returns the user with these words applied in order. Throws RuleError, in which case none is
+ * applied. Without a catalog all command names are accepted, because another release may have
+ * written them.
  */
 export function changedUser(
   user: User,
@@ -68,7 +73,10 @@ export function changedUser(
   return { ...user, ...draft, secrets: [...draft.secrets], rights: draft.rights.toSelector() };
 }
 
-/** A user while words are applied in place. A copy for each word would take quadratic time. */
+/**
+ * A mutable user to which words are applied. Copying the user for each word would take quadratic
+ * time.
+ */
 interface UserDraft {
   isOn: boolean;
   isOpen: boolean;
@@ -82,12 +90,14 @@ function draftOf({ isOn, isOpen, secrets, rights, selectors }: User): UserDraft 
   return { isOn, isOpen, rights: new SelectorDraft(rights), ...copies };
 }
 
-/** The user that rulesOf() has written, possibly on a node with other commands. */
+/**
+ * Parses a user from the output of rulesOf(), which may come from a node with different commands.
+ */
 export function userFrom(name: string, rules: string): User {
   return changedUser(newUser(name), rules.split(' '), undefined);
 }
 
-/** A selector may have been sent in several words: `(+get`, `~a*)`. */
+/** Joins selectors that were sent as several words: `(+get`, `~a*)`. */
 function joinedSelectors(words: readonly string[]): string[] {
   const joined: string[] = [];
   const ends = findSelectorEnds(words);
@@ -108,9 +118,9 @@ function joinedSelectors(words: readonly string[]): string[] {
 }
 
 /**
- * For each word, whether a parenthesis at its end closes a selector. In `(~a) -@all +get)` the
- * first parenthesis belongs to the pattern: taking it for the end would give the user the other
- * rules.
+ * Returns, for each word, whether a trailing parenthesis closes a selector. In `(~a) -@all +get)`
+ * the first closing parenthesis belongs to the pattern; treating it as the end would apply the
+ * other rules to the user itself.
  */
 function findSelectorEnds(words: readonly string[]): boolean[] {
   let isClosedLater = false;
@@ -125,7 +135,7 @@ function findSelectorEnds(words: readonly string[]): boolean[] {
 function applyWord(user: UserDraft, word: string, catalog: CommandCatalog | undefined): void {
   const lower = asciiLowerCase(word);
   const secret = word.slice(1);
-  // RESTORE always checks its payload.
+  // These words have no effect, because RESTORE always checks its payload.
   if (lower === '' || lower === 'sanitize-payload' || lower === 'skip-sanitize-payload') return;
   if (lower === 'on' || lower === 'off') user.isOn = lower === 'on';
   else if (lower === 'reset') Object.assign(user, draftOf(newUser('')));
@@ -141,7 +151,7 @@ function applyWord(user: UserDraft, word: string, catalog: CommandCatalog | unde
       user.secrets.add(secret);
     } else if (!wasThere) throw noSuchPassword(word);
   } else if (word.startsWith('(') && word.endsWith(')')) {
-    // A stored user is read whatever its size.
+    // The limit does not apply to stored users, which are parsed without a catalog.
     if (catalog !== undefined && user.selectors.length >= SELECTORS_MAX) {
       throw wrongWord(word, `A user has at most ${SELECTORS_MAX} selectors`);
     }
@@ -149,7 +159,7 @@ function applyWord(user: UserDraft, word: string, catalog: CommandCatalog | unde
   } else applyToSelector(user.rights, word, catalog);
 }
 
-/** `word` has the rules of the selector between parentheses. */
+/** Parses a selector. `word` is its rules in parentheses. */
 function parseSelector(word: string, catalog: CommandCatalog | undefined): Selector {
   const selector = new SelectorDraft(newUser('').rights);
   try {
@@ -212,7 +222,7 @@ function parseKeyspaces(word: string): readonly number[] {
   return [...new Set(numbers.map(Number))].sort((a, b) => a - b);
 }
 
-/** Whether a name has characters that would break the list of users. */
+/** Returns whether a text contains whitespace or NUL, which would break the list of users. */
 export function hasSpace(text: string): boolean {
   return /[ \t-\r\0]/.test(text);
 }
@@ -231,9 +241,9 @@ function isKnownCommand(word: string, name: string, catalog: CommandCatalog): bo
   const [command = '', argument] = name.split('|');
   if (argument === '') return false;
   if (missing.has(command)) return true;
-  // A first argument can only be allowed, as in `+select|0`.
+  // A rule about a first argument can only allow, as in `+select|0`.
   if (categories.has(command)) return word.startsWith('+') && !hasSubcommands(command, catalog);
-  // Modules name their commands `json.get`. But `kv.dle` and `config.set` are typing errors.
+  // Module commands are named like `json.get`, but `kv.dle` and `config.set` are typos.
   const [, prefix] = /^([\w-]+)\.[\w.-]+$/.exec(command) ?? [];
   return prefix !== undefined && prefix !== 'kv' && !categories.has(prefix);
 }
@@ -242,14 +252,14 @@ export function hasSubcommands(command: string, { categories }: CommandCatalog):
   return categories.has(`${command}|help`);
 }
 
-/** Those of Redis, in its order. Some have no commands here. */
+/** The ACL categories of Redis, in its order. Some have no commands in Kvorum. */
 export const CATEGORIES: readonly string[] = [
   ...['keyspace', 'read', 'write', 'set', 'sortedset', 'list', 'hash', 'string', 'bitmap'],
   ...['hyperloglog', 'geo', 'stream', 'pubsub', 'admin', 'fast', 'slow', 'blocking'],
   ...['dangerous', 'connection', 'transaction', 'scripting'],
 ];
 
-/** The categories of the further data types of Redis 8, and of the modules of Redis and Valkey. */
+/** The categories of the additional data types of Redis 8, and of Redis and Valkey modules. */
 const MISSING_CATEGORIES: readonly string[] = [
   ...['array', 'vectorset', 'json', 'search', 'timeseries'],
   ...['bloom', 'cuckoo', 'cms', 'topk', 'tdigest'],

@@ -1,13 +1,16 @@
-// A user as Redis knows it: whether it may log in, with which passwords, and what it may do then.
-// It is written as the words of ACL SETUSER, which is also how a cluster remembers it:
+// A Redis ACL user: whether it may log in, with which passwords, and what it may do. It is
+// serialized as the words of ACL SETUSER, which is also how the cluster stores it:
 //
 //   on #2bb80d53… ~app:* resetchannels -@all +@read +set (~log:* resetchannels -@all +append)
 //   └ state and passwords ┘└ rights: keys, channels, commands ┘└ a selector: more of these ┘
 //
-// A command is allowed if the rights, or one selector, allow it together with all of its keys.
-// Names, patterns and passwords are bytes, as strings with one character for each.
+// A command is allowed if the user's root permissions, or one selector, allow it together with all
+// of its keys. Names, patterns and passwords are byte strings, with one character per byte.
 
-/** A user as the cluster has decided it. `rules` are its words; undefined if it was deleted. */
+/**
+ * A user as stored in the topology. `rules` are its ACL SETUSER words; undefined if the user was
+ * deleted.
+ */
 export interface UserRecord {
   readonly name: string;
   readonly rules?: string | undefined;
@@ -16,7 +19,7 @@ export interface UserRecord {
 export interface User {
   readonly name: string;
   readonly isOn: boolean;
-  /** Any password will do (`nopass`). */
+  /** Whether any password is accepted (`nopass`). */
   readonly isOpen: boolean;
   /** Hashes of its passwords: see changedUser(). */
   readonly secrets: readonly string[];
@@ -29,9 +32,9 @@ export interface Selector {
   readonly channels: readonly string[] | 'all';
   /** The numbers of the keyspaces that may be used: the database rules of Valkey, `db=0,2`. */
   readonly keyspaces: readonly number[] | 'all';
-  /** Whether everything is allowed before the rules, or nothing. */
+  /** Whether all commands or none are allowed before the rules apply. */
   readonly allowsAll: boolean;
-  /** `+get`, `-@dangerous`: later ones win. */
+  /** Command rules such as `+get` and `-@dangerous`. Later rules win. */
   readonly rules: readonly string[];
 }
 
@@ -46,12 +49,14 @@ export const DEFAULT_USER = 'default';
 const NOTHING: Selector = { keys: [], channels: [], keyspaces: 'all', allowsAll: false, rules: [] };
 const EVERYTHING: Selector = { ...NOTHING, keys: 'all', channels: 'all', allowsAll: true };
 
-/** A user as it begins: it may neither log in nor do anything. */
+/** Creates a user that may neither log in nor run any command. */
 export function newUser(name: string): User {
   return { name, isOn: false, isOpen: false, secrets: [], rights: NOTHING, selectors: [] };
 }
 
-/** The user of connections that do not log in: without a password it may do everything. */
+/**
+ * The default user for connections that do not log in. It needs no password and may do everything.
+ */
 export const OPEN_USER: User = {
   ...newUser(DEFAULT_USER),
   isOn: true,
@@ -71,8 +76,8 @@ export function rulesOf({ isOn, isOpen, secrets, rights, selectors }: User): str
 }
 
 /**
- * Whether only nodes with the capability `user-rules` can parse the rules of a record: those with
- * database rules, or with byte A0, which earlier releases take for a space.
+ * Returns whether only nodes with the capability `user-rules` can parse a record. That applies to
+ * database rules and to byte A0, which earlier releases treat as a space.
  */
 export function needsNewerParser({ rules = '' }: UserRecord): boolean {
   return / (db=|resetdbs)|\xA0/.test(rules);
@@ -93,7 +98,7 @@ export function keyspacesText({ keyspaces }: Selector): string {
 
 export function keysText({ keys }: Selector): string {
   if (keys === 'all') return '~*';
-  // No pattern may follow `~*`, so that spelling could not be read back in a list.
+  // In a list, `~*` is written as `%RW~*`, because no pattern may follow `~*`.
   const texts = keys.map(patternText);
   return texts.map((text) => (text === '~*' && texts.length > 1 ? '%RW~*' : text)).join(' ');
 }

@@ -1,4 +1,4 @@
-// What the commands that use HTTP share: the options for the address, the request, and its errors.
+// Sends the HTTP requests of commands to a node, and turns failures into errors for the user.
 
 import { type IncomingMessage, request } from 'node:http';
 import { pipeline, Readable } from 'node:stream';
@@ -23,26 +23,26 @@ type Method = 'GET' | 'POST' | 'PATCH' | 'DELETE';
 export interface NodeCall {
   readonly url: URL;
   readonly method: Method;
-  /** How long the node may be silent. */
+  /** Maximum time without any data from the node. */
   readonly timeoutMs: number;
-  /** Sent as JSON; a stream is sent as it is. */
+  /** The request body. A stream is sent unchanged, and anything else as JSON. */
   readonly body?: unknown;
-  /** An `authorization` among them takes the place of the login. */
+  /** An `authorization` header replaces the login. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** The authorities to trust with https://, instead of those of the command line. */
+  /** The certificate authorities to trust for https://, instead of those from --ca. */
   readonly ca?: Buffer;
-  /** By default what the URL says, or the environment. */
+  /** Defaults to the credentials in the URL, then to those in the environment. */
   readonly login?: Login | undefined;
 }
 
 /**
- * Sends a GET. Rejects with UNREACHABLE, NO_ANSWER, BAD_OPTION, or the error that the node answers.
+ * Sends a GET. Rejects with UNREACHABLE, NO_ANSWER, BAD_OPTION, or the error that the node returns.
  */
 export function fetchJson(flags: HttpFlags, path: string): Promise<unknown> {
   return sendJson(flags, 'GET', path);
 }
 
-/** The query string for the parameters that are set; empty if none is. */
+/** Builds the query string from the parameters that are set; it is empty if none is set. */
 export function queryOf(parameters: Record<string, string | boolean | undefined>): string {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) {
@@ -51,17 +51,17 @@ export function queryOf(parameters: Record<string, string | boolean | undefined>
   return query.size === 0 ? '' : `?${query}`;
 }
 
-/** Sends a POST, with the same errors. */
+/** Sends a POST. Rejects as fetchJson() does. */
 export function postJson(flags: HttpFlags, path: string): Promise<unknown> {
   return sendJson(flags, 'POST', path);
 }
 
-/** Sends a DELETE, with the same errors. */
+/** Sends a DELETE. Rejects as fetchJson() does. */
 export function deleteJson(flags: HttpFlags, path: string): Promise<unknown> {
   return sendJson(flags, 'DELETE', path);
 }
 
-/** Sends a request, with `body` as JSON if there is one, with the same errors. */
+/** Sends a request with an optional JSON body. Rejects as fetchJson() does. */
 export async function sendJson(
   flags: HttpFlags,
   method: Method,
@@ -83,7 +83,7 @@ export async function sendJson(
   });
 }
 
-/** Rejects as fetchJson(). */
+/** Sends a request and parses the JSON response. Rejects as fetchJson() does. */
 export async function askNode(call: NodeCall): Promise<unknown> {
   const answer = await openAnswer(call);
   try {
@@ -133,12 +133,12 @@ async function answerHead(call: NodeCall): Promise<IncomingMessage> {
   });
 }
 
-/** The cause of NO_ANSWER. */
+/** Marks a socket timeout, which is reported as NO_ANSWER. */
 class Silence extends Error {}
 
 /**
- * The error that the node describes in its answer. Without such a description the answer did not
- * come from a node.
+ * Parses the error in a response body. A body without an error description did not come from a
+ * node.
  */
 function errorIn(url: string, status: number, body: string): KvorumError {
   const { code, message, fix } = problemIn(body);
@@ -167,7 +167,7 @@ function problemIn(body: string): Readonly<Record<string, string | undefined>> {
   }
 }
 
-/** The error for a request that failed, or for an answer that broke off, because of `cause`. */
+/** Returns the error for a request or response stream that failed because of `cause`. */
 export function answerError({ url, timeoutMs }: NodeCall, cause: unknown): KvorumError {
   if (cause instanceof Silence) {
     const message = `${url.origin} did not answer within ${timeoutMs} ms`;

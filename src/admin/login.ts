@@ -1,6 +1,6 @@
-// With which name and password the command line comes to a node: from the URL, or from
-// KVORUM_USER and KVORUM_PASSWORD or KVORUM_PASSWORD_FILE. Never from a flag, which other users of
-// the machine could read.
+// The credentials with which the CLI logs in to a node. They come from the URL, or from KVORUM_USER
+// and KVORUM_PASSWORD or KVORUM_PASSWORD_FILE. They never come from a flag, because other users of
+// the machine could read it.
 
 import { DEFAULT_USER } from '../access/user.ts';
 import { decodedPart, type Login } from '../client/node-url.ts';
@@ -8,7 +8,7 @@ import { passwordIn, userSources } from '../config/user-sources.ts';
 
 export type { Login };
 
-/** Throws BAD_OPTION. */
+/** Reads the credentials from the environment. Throws BAD_OPTION. */
 export function loginFrom(environment: NodeJS.ProcessEnv): Login | undefined {
   const { KVORUM_PASSWORD: password, KVORUM_PASSWORD_FILE: value, KVORUM_USER } = environment;
   const from = 'KVORUM_PASSWORD_FILE';
@@ -19,13 +19,13 @@ export function loginFrom(environment: NodeJS.ProcessEnv): Login | undefined {
   return found === undefined ? undefined : { user: KVORUM_USER ?? DEFAULT_USER, password: found };
 }
 
-/** What a URL says before its host; undefined if that is nothing. Throws BAD_OPTION. */
+/** Returns the credentials in a URL, or undefined if it has none. Throws BAD_OPTION. */
 export function loginIn({ username, password }: URL): Login | undefined {
   if (username === '' && password === '') return undefined;
   return { user: decodedPart(username) || DEFAULT_USER, password: decodedPart(password) };
 }
 
-/** The URL without its user and password, for people. */
+/** Returns the URL with its user and password masked, for display. */
 export function withoutLogin(url: string): string {
   return url.replace(/\/\/[^/]*@/, '//…@');
 }

@@ -2,5 +2,5 @@
 
 import { KvorumError } from '../base/errors.ts';
 
-/** An error that a node answered, as opposed to a node that did not answer. */
+/** An error that a node returned in a response, as opposed to a missing response. */
 export class NodeRefusal extends KvorumError {}

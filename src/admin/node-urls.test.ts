@@ -27,7 +27,7 @@ test('a URL without a port is left to the command; without a variable there is a
   equal(redisUrl({}), 'redis://127.0.0.1:7001');
 });
 
-test('who is not found at a port that nobody has named is told where it comes from', () => {
+test('the error for an unreachable derived port says where the port came from', () => {
   const error = new KvorumError('UNREACHABLE', 'nobody there', 'Start it.');
   const fixOf = (url: string, environment: Parameters<typeof redisUrl>[0]) => {
     return (withGuess(error, url, environment) as KvorumError).fix;

@@ -1,6 +1,7 @@
-// Where commands find a node without --url: by KVORUM_URL if they speak the Redis protocol, by
-// KVORUM_HTTP_URL if they use HTTP. Who has set only one of the two means that node for all
-// commands. Its other port has the usual distance, or the other variable must be set too.
+// Default node URLs for commands run without --url: KVORUM_URL for Redis-protocol commands,
+// KVORUM_HTTP_URL for HTTP commands. If only one variable is set, all commands use that node, and
+// its other port is derived with the default offset. With a different offset both variables must be
+// set.
 
 import { hasCode, KvorumError } from '../base/errors.ts';
 import { HTTP_OFFSET } from '../config/member-list.ts';
@@ -17,7 +18,10 @@ export function httpUrl({ KVORUM_HTTP_URL: own, KVORUM_URL: other }: Environment
   return own ?? (other && besideOf(other, 'http', HTTP_OFFSET)) ?? HTTP_URL_EXAMPLE;
 }
 
-/** The error of a command, with its remedy if `url` follows from the other variable. */
+/**
+ * Returns the error of a command, with added advice if `url` was derived from the other URL
+ * variable.
+ */
 export function withGuess(error: unknown, url: string, environment: Environment): unknown {
   const { KVORUM_URL: redis, KVORUM_HTTP_URL: http } = environment;
   const isOne = (redis === undefined) !== (http === undefined);
@@ -30,7 +34,10 @@ export function withGuess(error: unknown, url: string, environment: Environment)
   return new KvorumError('UNREACHABLE', error.message, fix, error.cause);
 }
 
-/** The URL itself if it does not tell: then the command says what is wrong with it. */
+/**
+ * Derives the node's URL for the other protocol by offsetting the port. Returns `text` unchanged if
+ * it is invalid or has no port, so that the command reports the problem.
+ */
 function besideOf(text: string, scheme: 'redis' | 'http', distance: number): string {
   const whole = text.includes('://') ? text : `redis://${text}`;
   const url = URL.canParse(whole) ? new URL(whole) : undefined;

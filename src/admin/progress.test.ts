@@ -2,7 +2,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { Progress, progressText } from './progress.ts';
 
-test('progress says how much is done, how fast, and how long it still takes', () => {
+test('progress shows the amount done, the rate and the remaining time', () => {
   const from = { share: 0.25, keys: 1_000, bytes: 1_000 };
   const done = { share: 0.5, keys: 6_000, bytes: 2_000_000 };
   equal(progressText(from, done, 5), '50%, 6,000 keys, 1.9 MB, 1,000 a second, 10 s left');
@@ -11,7 +11,7 @@ test('progress says how much is done, how fast, and how long it still takes', ()
   equal(progressText(done, done, 1), '50%, 6,000 keys, 1.9 MB, 0 a second', 'it stands still');
 });
 
-test('a terminal gets a line that changes, a log lines, and a nightly job nothing', (t) => {
+test('a terminal gets an updating line, a log gets lines, and a nightly job nothing', (t) => {
   const said = (isTTY: boolean, isForTerminals: boolean) => {
     let nowMs = 0;
     t.mock.method(performance, 'now', () => nowMs);

@@ -1,24 +1,24 @@
-// What a long command says on standard error while it works: on a terminal one line that changes,
-// elsewhere a line every ten seconds, or nothing. Standard output stays free for data.
+// Progress of a long-running command, printed to standard error: one updating line on a terminal,
+// otherwise a line every ten seconds or nothing. Standard output stays free for data.
 
 import { sizeText } from '../base/size-text.ts';
 
 const TERMINAL_MS = 250;
 const ELSEWHERE_MS = 10_000;
-/** The rate is that of the last seconds, so that it follows a cluster that slows down. */
+/** The rate is measured over this sliding window, so that it reflects a cluster that slows down. */
 const WINDOW_MS = 5_000;
-/** Before this share the time that is left would be a guess. */
+/** Minimum completed fraction for which the remaining time is estimated. */
 const SHARE_MIN = 0.01;
 
 export interface Done {
-  /** Of the whole, between 0 and 1; undefined if nobody knows how much there is. */
+  /** Completed fraction, between 0 and 1; undefined if the total is unknown. */
   readonly share?: number;
   readonly keys?: number;
   readonly bytes?: number;
 }
 
 export interface ProgressOptions {
-  /** Nothing where it is no terminal, for commands that run every night. */
+  /** Prints progress only on a terminal. Meant for commands that run as nightly jobs. */
   readonly isForTerminals?: boolean;
   readonly stream?: NodeJS.WriteStream;
 }
@@ -32,7 +32,7 @@ export class Progress {
   readonly #past: (Done & { readonly atMs: number })[] = [{ atMs: this.#startedMs }];
   #hasLine = false;
 
-  /** `what` is what is done: `read`. */
+  /** `what` labels the operation, such as `read`. */
   constructor(
     what: string,
     { isForTerminals = false, stream = process.stderr }: ProgressOptions = {},
@@ -47,7 +47,7 @@ export class Progress {
     return (performance.now() - this.#startedMs) / 1_000;
   }
 
-  /** Call it as often as you like. */
+  /** Reports the progress. Output is throttled, so this may be called at any rate. */
   show(done: Done): void {
     const atMs = performance.now();
     if (atMs - this.#shownMs < this.#periodMs) return;
@@ -62,14 +62,14 @@ export class Progress {
     this.#hasLine = this.#stream.isTTY;
   }
 
-  /** Removes the changing line, so that others can be printed. */
+  /** Clears the updating line, so that other output can be printed. */
   end(): void {
     if (this.#hasLine) this.#stream.write('\r\x1b[K');
     this.#hasLine = false;
   }
 }
 
-/** How much is done, and how fast it went from one state to the other. */
+/** Formats the current progress and the rate since the earlier state `from`. */
 export function progressText(from: Done, { share, keys, bytes }: Done, seconds: number): string {
   const parts: string[] = [];
   if (share !== undefined) parts.push(`${Math.floor(100 * share)}%`);
@@ -87,7 +87,7 @@ export function keysText(count: number): string {
   return `${numberText(count)} ${count === 1 ? 'key' : 'keys'}`;
 }
 
-/** 1234567 is `1,234,567`. */
+/** Formats 1234567 as `1,234,567`. */
 export function numberText(value: number): string {
   return Math.round(value).toLocaleString('en-US');
 }

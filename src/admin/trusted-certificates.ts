@@ -1,5 +1,5 @@
-// The authorities whose certificates the command line accepts. A command talks to one cluster, so
-// they are the same for all its requests: those of --ca, of KVORUM_CA, or those that Node.js knows.
+// The certificate authorities that the command line trusts. A command talks to one cluster, so all
+// its requests use the same authorities: from --ca, from KVORUM_CA, or the defaults of Node.js.
 
 import type { Command } from 'commander';
 import { readAuthorities, type TlsPath } from '../host/tls-files.ts';
@@ -16,7 +16,7 @@ export function addCaOption(command: Command): Command {
   });
 }
 
-/** Undefined for those that Node.js knows. Rejects with BAD_OPTION. */
+/** Resolves with undefined if the defaults of Node.js apply. Rejects with BAD_OPTION. */
 export async function authorities(): Promise<Buffer | undefined> {
   return file && readAuthorities(file);
 }

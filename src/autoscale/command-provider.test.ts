@@ -9,7 +9,7 @@ import { commandProvider } from './command-provider.ts';
 const NEVER = new AbortController().signal;
 const FIVE = { nodes: 5, present: ['n1', 'n2'], gone: [] };
 
-/** An executable file of this shell script; `$out` is a file for what it finds out. */
+/** Creates an executable shell script, which can write its results to the file `$out`. */
 async function script(t: TestContext, body: string) {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum command '));
   t.after(() => rm(directory, { recursive: true }));
@@ -27,7 +27,7 @@ function refused(running: Promise<void>, says: RegExp): Promise<void> {
   });
 }
 
-test('a program gets the number and the names as text, and no setting of the node', async (t) => {
+test('a program gets the count and names as plain text, and no node settings', async (t) => {
   const { program, out } = await script(t, 'printf "%s\\n" "$#" "$@" >"$out"; env >>"$out"');
   const environment = { PATH: process.env.PATH, KVORUM_NODE_ID: 'n1', KVORUM_DATA: '/data' };
   const provider = commandProvider({ program, environment });
@@ -43,7 +43,7 @@ test('a program gets the number and the names as text, and no setting of the nod
   ]);
 });
 
-test('a program that fails is quoted, one that cannot start is explained', async (t) => {
+test('errors quote a failing program and explain one that cannot start', async (t) => {
   const { program } = await script(t, 'echo trying; echo "no quota left" >&2; exit 3');
   const { env } = process;
   const failing = commandProvider({ program, environment: env });
@@ -55,7 +55,7 @@ test('a program that fails is quoted, one that cannot start is explained', async
   await refused(missing.provide(FIVE, NEVER), /ENOENT.*\(Set scale-command to an executable file/);
 });
 
-test('a program that hangs is ended with all that it has started', async (t) => {
+test('a hanging program is killed along with its children', async (t) => {
   const { program, out } = await script(t, 'sleep 60 & echo $! >"$out"; wait');
   const provider = commandProvider({ program, environment: process.env, timeoutMs: 300 });
   await refused(provider.provide(FIVE, NEVER), /did not end within 0.3 s/);

@@ -1,25 +1,28 @@
-// Starts and stops machines by a program of the operator:
+// Starts and stops machines by running an operator-supplied program:
 //
-//   PROGRAM 5            there should be 5 nodes: start what is missing
-//   PROGRAM 4 n5         n5 has left in order: its machine may stop
+//   PROGRAM 5            there should be 5 nodes: start the missing machines
+//   PROGRAM 4 n5         n5 has left cleanly: its machine may stop
 //
-// No shell is involved, so names stay text. The program may be called again with the same words.
+// No shell is involved, so node names are never interpreted. The program may be called again with
+// the same arguments.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { messageOf } from '../base/errors.ts';
 import type { MachineTarget } from '../node/control/machines.ts';
 import { lastOf, type MachineProvider, scalingFailed } from './machine-driver.ts';
 
-/** Some tools return only when the machine runs. */
+/**
+ * Timeout for the program. It is long because some tools return only once the machine is running.
+ */
 const COMMAND_MS_MAX = 10 * 60_000;
-/** Time to clean up after SIGTERM. */
+/** Grace period between SIGTERM and SIGKILL. */
 const KILL_AFTER_MS = 5_000;
-/** The end of what the program prints, for the error. */
+/** Number of trailing output characters kept for the error message. */
 const OUTPUT_MAX = 500;
 
 export interface CommandOptions {
   readonly program: string;
-  /** That of this process. The program gets it without the settings of this node. */
+  /** The environment of this process. The program inherits it without this node's settings. */
   readonly environment: NodeJS.ProcessEnv;
   readonly timeoutMs?: number;
 }
@@ -40,7 +43,7 @@ async function runProgram(
   const child = spawn(program, [String(target.nodes), ...target.gone], {
     env: { ...withoutSettings(environment), ...variablesOf(target) },
     stdio: ['ignore', 'pipe', 'pipe'],
-    // A process group of its own, so that whatever it starts ends with it.
+    // The program gets its own process group, so that its children can be killed with it.
     detached: true,
   });
   let output = '';
@@ -69,21 +72,24 @@ async function runProgram(
     throw scalingFailed(`${program} ${how}${said}`, 'Run it by hand to see what it lacks.');
   } finally {
     for (const each of ends) each.removeEventListener('abort', stop);
-    // What the program left running may keep these open.
+    // Background processes of the program may keep its output pipes open.
     child.stdout.destroy();
     child.stderr.destroy();
     child.unref();
   }
 }
 
-/** Exit code or signal. Rejects with SCALING_FAILED if the program cannot be started. */
+/**
+ * Resolves with the program's exit code or signal. Rejects with SCALING_FAILED if it cannot be
+ * started.
+ */
 function endingOf(child: ChildProcess): Promise<number | string> {
   return new Promise((resolve, reject) => {
     child.once('error', (error) => {
       const fix = 'Set scale-command to an executable file alone; arguments belong into a script.';
       reject(scalingFailed(`cannot start the scale-command: ${messageOf(error)}`, fix, error));
     });
-    // "close" comes after the last output, but not while a process in the background has the pipe.
+    // "close" fires after the last output, but not while a background process holds the pipe.
     child.once('exit', (code, by) => {
       const end = () => resolve(code ?? by ?? 'an unknown signal');
       child.once('close', end);
@@ -92,7 +98,10 @@ function endingOf(child: ChildProcess): Promise<number | string> {
   });
 }
 
-/** Returns false if this process may not end it: `sudo` makes it that of another user. */
+/**
+ * Terminates the program's process group. Returns false if that is not permitted, as when `sudo`
+ * runs it as another user.
+ */
 function endGroup({ pid }: ChildProcess): boolean {
   if (pid === undefined) return true;
   setTimeout(() => signalGroup(pid, 'SIGKILL'), KILL_AFTER_MS).unref();
@@ -104,12 +113,15 @@ function signalGroup(pid: number, signal: NodeJS.Signals): boolean {
     process.kill(-pid, signal);
     return true;
   } catch (error) {
-    // All of them have ended.
+    // ESRCH means that all processes of the group have already exited.
     return (error as NodeJS.ErrnoException).code === 'ESRCH';
   }
 }
 
-/** A `kvorum start` in the program would otherwise take the name and the data of this node. */
+/**
+ * Removes the KVORUM_ variables. Otherwise a `kvorum start` in the program would use this node's
+ * name and data directory.
+ */
 function withoutSettings(environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const kept = Object.entries(environment).filter(([name]) => !name.startsWith('KVORUM_'));
   return Object.fromEntries(kept);

@@ -1,5 +1,5 @@
-// One HTTP request with JSON, for the providers of machines. The token and the certificates are
-// read each time: they are renewed while the node runs.
+// Sends one JSON request over HTTP for a machine provider. The token and certificates are read for
+// each request, because they are rotated while the node runs.
 
 import { readFile } from 'node:fs/promises';
 import { request as httpRequest, type RequestOptions } from 'node:http';
@@ -17,7 +17,7 @@ export interface JsonCall {
   readonly contentType?: string;
   /** A file with the token for `Authorization: Bearer`. */
   readonly tokenFile?: string | undefined;
-  /** A file with the certificates that are trusted instead of the usual ones. */
+  /** A file with CA certificates that are trusted instead of the default ones. */
   readonly caFile?: string | undefined;
   readonly signal: AbortSignal;
   readonly timeoutMs?: number | undefined;
@@ -28,7 +28,10 @@ export interface JsonAnswer {
   readonly text: string;
 }
 
-/** Rejects with SCALING_FAILED if there is no answer. Any status is an answer. */
+/**
+ * Resolves with the response, whatever its status. Rejects with SCALING_FAILED if there is no
+ * response.
+ */
 export async function callJson(call: JsonCall): Promise<JsonAnswer> {
   const { url, timeoutMs = CALL_MS_MAX } = call;
   const [token, ca] = await Promise.all([textOf(call.tokenFile), textOf(call.caFile)]);
@@ -47,7 +50,7 @@ export async function callJson(call: JsonCall): Promise<JsonAnswer> {
   try {
     return await answerTo(url, options, call.body);
   } catch (error) {
-    // The path of a webhook may be its password, so errors name the server alone.
+    // Errors name only the origin, because the path of a webhook may contain a secret.
     if (late.aborted) {
       const message = `${url.origin} did not answer within ${timeoutMs} ms`;
       throw scalingFailed(

@@ -15,14 +15,14 @@ import { loopbackCertificate } from './test-certificate.ts';
 const NEVER = new AbortController().signal;
 const SCALE = '/apis/apps/v1/namespaces/shop/statefulsets/kvorum/scale';
 
-/** The API server of Kubernetes, as far as it knows the scale of one StatefulSet. */
+/** A fake Kubernetes API server that implements the scale subresource of one StatefulSet. */
 class ApiServer {
   replicas = 3;
   token = 'first';
   mayPatch = true;
   isStuck = false;
   version = 41;
-  /** Runs between a request and its answer. */
+  /** A hook that runs between a request and its response. */
   meanwhile = (): void => undefined;
   readonly seen: string[] = [];
 
@@ -53,7 +53,7 @@ class ApiServer {
     const metadata = { name: 'kvorum', namespace: 'shop', resourceVersion: String(this.version) };
     const { replicas } = this;
     const status = { replicas, selector: 'app=kvorum' };
-    // The real one leaves out numbers that are 0.
+    // The real API server omits fields that are 0.
     const spec = replicas === 0 ? {} : { replicas };
     return { kind: 'Scale', apiVersion: 'autoscaling/v1', metadata, spec, status };
   }
@@ -63,7 +63,10 @@ function refusal(code: number, message: string): readonly [number, unknown] {
   return [code, { kind: 'Status', apiVersion: 'v1', status: 'Failure', message, code }];
 }
 
-/** A pod: an API server with a certificate of its own, and the files of a service account. */
+/**
+ * Sets up the environment of a pod: an API server with its own certificate, and service account
+ * files.
+ */
 async function pod(t: TestContext) {
   const certificate = loopbackCertificate();
   const api = new ApiServer();
@@ -97,7 +100,7 @@ function target(nodes: number, gone: readonly string[] = []): MachineTarget {
   return { nodes, present: members(nodes), gone };
 }
 
-test('the scale follows the number of nodes, and is changed only where it differs', async (t) => {
+test('the scale follows the node count, and is patched only if it differs', async (t) => {
   const { api, write, options } = await pod(t);
   const provider = kubernetesProvider(options);
   await provider.provide(target(5), NEVER);
@@ -114,7 +117,7 @@ test('the scale follows the number of nodes, and is changed only where it differ
   equal(api.replicas, 6, 'the token was renewed');
 });
 
-test('a change that comes in between is looked at, not overwritten', async (t) => {
+test('a concurrent change is re-read, not overwritten', async (t) => {
   const { api, options } = await pod(t);
   api.replicas = 6;
   api.meanwhile = () => {
@@ -125,7 +128,7 @@ test('a change that comes in between is looked at, not overwritten', async (t) =
   equal(api.replicas, 0, 'somebody has stopped the cluster');
 });
 
-test('there are as many pods as members are wanted, and the pod of each member stays', () => {
+test("the pod count matches the wanted members and keeps each member's pod", () => {
   const of = (nodes: number, present: readonly string[], ...lost: string[]) => {
     return replicasFor({ nodes, present, gone: [], lost }, 'kvorum');
   };
@@ -137,7 +140,7 @@ test('there are as many pods as members are wanted, and the pod of each member s
   equal(of(3, ['n1', 'n2', 'n3']), 1);
 });
 
-test('the member with the highest number leaves, whenever it came', async (t) => {
+test('the member with the highest ordinal leaves, regardless of join order', async (t) => {
   const { options } = await pod(t);
   const provider = kubernetesProvider(options);
   equal(provider.leaverAmong(['kvorum-0', 'kvorum-10', 'kvorum-9', 'kvorum-1']), 'kvorum-10');

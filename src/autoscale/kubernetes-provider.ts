@@ -1,11 +1,13 @@
-// Starts and stops machines by the scale of the StatefulSet whose pods the nodes are. A StatefulSet
-// names its pods kvorum-0, kvorum-1 …, and always stops the one with the highest number. So that
-// one is the member that leaves, and a pod is stopped only when its member has left.
+// Starts and stops machines by scaling the StatefulSet that runs the nodes. A StatefulSet names its
+// pods kvorum-0, kvorum-1 …, and always stops the pod with the highest ordinal. That pod's member
+// is therefore the one that leaves, and a pod is stopped only after its member has left.
 //
-// Others may set the scale as well, by `kubectl apply` without meaning to, so it is looked at every
-// few seconds and set back. A scale of 0 is meant, and stays: the cluster is to rest.
+// Other tools may change the scale too, for example `kubectl apply` by accident, so it is checked
+// every few seconds and restored. A scale of 0 is taken as intentional and kept: it stops the
+// cluster.
 //
-// Address, token and certificate of the API server are where every pod finds them.
+// The address, token and certificate of the API server are read from their standard in-pod
+// locations.
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -22,7 +24,7 @@ const ATTEMPTS_MAX = 5;
 export interface KubernetesOptions {
   /** `NAME` in the namespace of this pod, or `NAMESPACE/NAME`. */
   readonly statefulSet: string;
-  /** With KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT, which every pod has. */
+  /** The environment, with the KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT of every pod. */
   readonly environment: NodeJS.ProcessEnv;
   /** The directory with `token`, `ca.crt` and `namespace`. */
   readonly serviceAccount?: string;
@@ -45,10 +47,10 @@ export function kubernetesProvider(options: KubernetesOptions): MachineProvider 
       for (let attempt = 1; ; attempt++) {
         const { metadata, spec } = scaleIn(await api({ method: 'GET' }), options.statefulSet);
         const replicas = replicasFor(target, name);
-        // The server leaves out a scale of 0.
+        // The API server omits a scale of 0.
         if (spec.replicas === undefined || spec.replicas === replicas) return;
-        // With the version, the server refuses the change if another one came in between. That may
-        // be the state of a pod, so it is tried again with what the server knows by then.
+        // With `resourceVersion`, the server rejects the patch after a concurrent change. That
+        // change may only be a pod's status, so the patch is retried with the current state.
         const { resourceVersion } = metadata;
         const body = { metadata: { resourceVersion }, spec: { replicas } };
         const answer = await api({ method: 'PATCH', body, contentType: MERGE_PATCH });
@@ -61,8 +63,9 @@ export function kubernetesProvider(options: KubernetesOptions): MachineProvider 
 }
 
 /**
- * So many pods that there are `nodes` members, with those that are no pods of this StatefulSet, and
- * without pods under the names of lost members. Never so few that a member would stop.
+ * Returns the number of pods needed for `nodes` members, counting members outside this StatefulSet
+ * and not counting pods named after lost members. The result is never so low that a member's pod
+ * would stop.
  */
 export function replicasFor({ nodes, present, lost = [] }: MachineTarget, name: string): number {
   const numbers = present.flatMap((member) => numberOf(member, name) ?? []);
@@ -105,7 +108,7 @@ async function namespaceIn(serviceAccount: string): Promise<string> {
   }
 }
 
-/** What Kubernetes calls a Scale. */
+/** The Kubernetes Scale resource. */
 interface Scale {
   readonly metadata: { readonly resourceVersion?: string };
   readonly spec: { readonly replicas?: number };

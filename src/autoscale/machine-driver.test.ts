@@ -7,7 +7,7 @@ import { lastOf, MachineDriver, scalingFailed } from './machine-driver.ts';
 
 const MINUTE = 60_000;
 
-/** A driver at a time that the test sets, whose provider ends when the test says so. */
+/** Creates a driver with a manual clock and a provider whose calls the test completes. */
 function driven(restores = false) {
   const state = { nowMs: 0, orders: [] as string[], aborted: 0, logged: [] as string[] };
   let isLatest = true;
@@ -53,7 +53,7 @@ function target(nodes: number, present = nodes, ...gone: string[]): MachineTarge
   return { nodes, present: Array.from({ length: present }, (_, at) => `n${at + 1}`), gone };
 }
 
-test('each change is ordered once, and the next one only when the provider is done', async () => {
+test('each change is requested once, and only after the previous call has finished', async () => {
   const { driver, state, ends, want } = driven();
   await want(target(3));
   await want(target(5, 3));
@@ -71,7 +71,7 @@ test('each change is ordered once, and the next one only when the provider is do
   await driver.close();
 });
 
-test('a failure is tried again, at longer and longer intervals', async () => {
+test('a failed call is retried with exponential backoff', async () => {
   const { driver, state, ends, want } = driven();
   const triedMs: number[] = [];
   for (; state.nowMs < 20 * MINUTE; state.nowMs += 1_000) {
@@ -90,7 +90,7 @@ test('a failure is tried again, at longer and longer intervals', async () => {
   equal(driver.problem, undefined);
 });
 
-test('a machine that does not come is ordered again', async () => {
+test('a machine that does not join is requested again', async () => {
   const { state, ends, want } = driven();
   for (; state.nowMs <= 25 * MINUTE; state.nowMs += MINUTE) {
     await want(target(5, 4));
@@ -99,7 +99,7 @@ test('a machine that does not come is ordered again', async () => {
   deepEqual(state.orders, ['5', '5', '5']);
 });
 
-test('who is not the steward any more ends its order, and begins anew later', async () => {
+test('a node that stops being controller aborts its call, and starts again later', async () => {
   const { driver, state, ends, want } = driven();
   await want(target(5, 3));
   await want(undefined);
@@ -113,7 +113,7 @@ test('who is not the steward any more ends its order, and begins anew later', as
   equal(state.orders.length, 2);
 });
 
-test('a node that does not know what the cluster wants orders nothing', async () => {
+test('a node that cannot confirm the latest target requests nothing', async () => {
   const { state, want, cutOff } = driven();
   cutOff(true);
   await want(target(4, 4, 'n5'));
@@ -123,7 +123,7 @@ test('a node that does not know what the cluster wants orders nothing', async ()
   deepEqual(state.orders, ['5']);
 });
 
-test('what a failed order may have begun is taken back', async () => {
+test('the possible effects of a failed call are reverted', async () => {
   const { driver, state, ends, want } = driven();
   await want(target(3));
   await ends();
@@ -136,7 +136,7 @@ test('what a failed order may have begun is taken back', async () => {
   equal(driver.problem, undefined);
 });
 
-test('where others may change the number too, the order is repeated without a word', async () => {
+test('a provider that restores the count is called repeatedly, without logging', async () => {
   for (const [restores, count] of [
     [true, 20],
     [false, 1],

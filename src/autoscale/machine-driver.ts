@@ -1,35 +1,39 @@
-// Tells a provider of machines how many nodes are wanted, whenever that changes: one call at a
-// time, again after a failure, and again if a machine does not come.
+// Notifies a machine provider whenever the wanted node count changes. It makes one call at a time,
+// retries after a failure, and repeats the call if a machine does not join.
 //
-// A node that becomes steward tells it once what there is. So providers must take the same target
-// twice, and a wrong configuration shows in the log at once, not when the load rises.
+// A node that becomes controller sends the current target once. Providers must therefore be
+// idempotent, and a misconfiguration appears in the log immediately rather than when the load
+// rises.
 
 import { hasCode, KvorumError, lineOf, messageOf } from '../base/errors.ts';
 import type { Clock, Log } from '../host/host.ts';
 import type { Machines, MachineTarget } from '../node/control/machines.ts';
 
 export interface MachineProvider {
-  /** For the log: `command /usr/local/bin/scale`. */
+  /** A description for the log, such as `command /usr/local/bin/scale`. */
   readonly title: string;
   /**
-   * Whether others may change the number as well. Then the order is given again and again, and
-   * costs little if it changes nothing.
+   * Whether other tools may change the node count too. If so, the target is sent repeatedly, which
+   * must be cheap when nothing changes.
    */
   readonly restores?: boolean;
-  /** As in Machines. */
+  /** Picks the member that should leave next; see `Machines`. */
   leaverAmong(members: readonly string[]): string | undefined;
   /**
-   * Resolves when the order was taken, not when the machines are there. Ends in limited time, and
-   * soon after `signal`. Rejects with SCALING_FAILED.
+   * Resolves when the provider has accepted the target, not when the machines are running. Settles
+   * within a bounded time, and soon after `signal` aborts. Rejects with SCALING_FAILED.
    */
   provide(target: MachineTarget, signal: AbortSignal): Promise<void>;
 }
 
 const RETRY_MS_MIN = 5_000;
 const RETRY_MS_MAX = 5 * 60_000;
-/** After this time a machine that was ordered and has not joined is ordered again. */
+/** Time after which a requested machine that has not joined is requested again. */
 const REPEAT_MS = 10 * 60_000;
-/** Sooner than a pod stops that was told to: deploy/kubernetes.yaml gives it five seconds. */
+/**
+ * Interval for restoring the count. It is shorter than the five seconds that deploy/kubernetes.yaml
+ * gives a terminating pod.
+ */
 const RESTORE_MS = 3_000;
 
 interface DriverParts {
@@ -44,9 +48,9 @@ export class MachineDriver implements Machines {
   #call: AbortController | undefined;
   #running: Promise<void> | undefined;
   #isClosed = false;
-  /** The target that the provider took last, as text. */
+  /** The last target that the provider accepted, serialized. */
   #taken = '';
-  /** Before this time the same target is not told again, nor any after a failure. */
+  /** The earliest time at which the same target is sent again, or any target after a failure. */
   #nextMs = Number.NEGATIVE_INFINITY;
   #retryMs = RETRY_MS_MIN;
 
@@ -96,7 +100,7 @@ export class MachineDriver implements Machines {
     const { provider, clock, log } = this.#parts;
     const told = { by: provider.title, nodes: target.nodes, gone: target.gone.join(' ') };
     const isNews = text !== this.#taken;
-    // If it fails, some of it may be done nevertheless.
+    // The accepted target is cleared first, because a failed call may still have partial effects.
     this.#taken = '';
     try {
       await provider.provide(target, signal);
@@ -121,7 +125,10 @@ export function scalingFailed(message: string, fix: string, cause?: unknown): Kv
   return new KvorumError('SCALING_FAILED', message, fix, cause);
 }
 
-/** The last one that came: those before it have more history, and clients know their addresses. */
+/**
+ * Picks the newest member to leave, because older members have more history and clients know their
+ * addresses.
+ */
 export function lastOf(members: readonly string[]): string | undefined {
   return members.at(-1);
 }

@@ -1,5 +1,5 @@
-// A certificate for a server on 127.0.0.1 that a test starts, signed by its own key. Node.js reads
-// certificates but makes none, so this writes the DER encoding of RFC 5280 itself.
+// Generates a self-signed certificate for a test server on 127.0.0.1. Node.js cannot create
+// certificates, so this writes the DER encoding of RFC 5280 itself.
 
 import { generateKeyPairSync, sign } from 'node:crypto';
 
@@ -13,7 +13,7 @@ const ECDSA_WITH_SHA256 = '2a8648ce3d040302';
 const COMMON_NAME = '550403';
 const SUBJECT_ALT_NAME = '551d11';
 
-/** Private key and certificate in PEM. The certificate is its own authority. */
+/** Returns a private key and a self-signed certificate in PEM. */
 export function loopbackCertificate(): { readonly key: string; readonly cert: string } {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
   const algorithm = field(SEQUENCE, field(OID, hex(ECDSA_WITH_SHA256)));
@@ -43,7 +43,7 @@ export function loopbackCertificate(): { readonly key: string; readonly cert: st
   };
 }
 
-/** Tag, length and content. */
+/** Encodes a DER field: tag, length and content. */
 function field(tag: number, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;

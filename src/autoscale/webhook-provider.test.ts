@@ -12,7 +12,7 @@ import { webhookProvider } from './webhook-provider.ts';
 const NEVER = new AbortController().signal;
 const FOUR = { nodes: 4, present: ['n1', 'n2', 'n3', 'n4'], gone: ['n5'] };
 
-/** A server that answers with `status`, and remembers what it was told. */
+/** Starts a server that responds with `status` and records the requests. */
 async function scaler(t: TestContext) {
   const state = { status: 204, isStuck: false, told: [] as unknown[] };
   const server = createServer(async (request, response) => {
@@ -41,7 +41,7 @@ test('a webhook gets the number and the names as JSON, with the token', async (t
   deepEqual(state.told, [{ method: 'POST', url: '/scale?key=secret', authorization, body: FOUR }]);
 });
 
-test('refusals, detours and silence are errors that do not tell the path', async (t) => {
+test('rejections, redirects and timeouts are errors that do not reveal the path', async (t) => {
   const { state, url } = await scaler(t);
   const fails = (says: RegExp) => {
     return rejects(webhookProvider({ url, timeoutMs: 300 }).provide(FOUR, NEVER), (error) => {

@@ -1,8 +1,8 @@
-// Starts and stops machines by a POST to a server of the operator:
+// Starts and stops machines by sending a POST request to the operator's webhook:
 //
 //   {"nodes": 5, "present": ["n1", "n2", "n3", "n4"], "gone": []}
 //
-// Any status from 200 to 299 means that the order was taken. It may come again.
+// Any 2xx status means that the target was accepted. The same request may be sent again.
 
 import { callJson } from './json-call.ts';
 import { lastOf, type MachineProvider, scalingFailed } from './machine-driver.ts';

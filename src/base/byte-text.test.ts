@@ -23,7 +23,7 @@ test('text stays readable, and everything else is escaped', () => {
   equal(escapeControlsInLines('a\tb\n\x1b'), 'a\tb\n\\x1b');
 });
 
-test('printable text has no control character, and gives the bytes back', () => {
+test('printable text has no control characters, and is reversible', () => {
   const piece = fc.oneof(fc.uint8Array(), fc.constantFrom('\\', '\\x41', 'à', '\u009b', '\n'));
   fc.assert(
     fc.property(fc.array(piece), (pieces) => {

@@ -2,7 +2,7 @@
 // one character for each byte (latin1). The Unicode rules of JavaScript are wrong for byte strings:
 // `\s` and trim() match byte A0, the second half of "à", and toLowerCase() changes bytes C0 to DE.
 
-/** The byte string with the UTF-8 encoding of a text. */
+/** Returns the UTF-8 encoding of a text as a byte string. */
 export function toByteString(text: string): string {
   return Buffer.from(text).toString('latin1');
 }
@@ -17,9 +17,9 @@ const UNSAFE = /[\p{Cc}\u2028-\u202E\u2066-\u2069]/gu;
 const NOT_PRINTABLE_ASCII = /[^ -~]/g;
 
 /**
- * Bytes as one line of text for a message, a log or a terminal. UTF-8 stays readable; control
- * characters and the bytes of other encodings become `\xNN`. A backslash is doubled, so different
- * bytes never look the same.
+ * Formats bytes as one line of text for a message, a log or a terminal. UTF-8 stays readable;
+ * control characters and the bytes of other encodings become `\xNN`. A backslash is doubled, so
+ * different bytes never look the same.
  */
 export function printable(bytes: Buffer | string): string {
   const buffer = typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes;
@@ -33,12 +33,15 @@ export function escapeControls(text: string): string {
   return text.replace(UNSAFE, (character) => [...toByteString(character)].map(escapeByte).join(''));
 }
 
-/** The same for a text of several lines, which keeps its line ends and tabs. */
+/** Like escapeControls(), but keeps newlines and tabs. */
 export function escapeControlsInLines(text: string): string {
   return text.replace(/[^\t\n]+/g, escapeControls);
 }
 
-/** The same JSON value, with escapes for the control characters that JSON.stringify() leaves. */
+/**
+ * Escapes the control characters that JSON.stringify() leaves in its output. The JSON value stays
+ * the same.
+ */
 export function escapeControlsInJson(json: string): string {
   return json.replace(UNSAFE, (character) => {
     const code = character.charCodeAt(0);

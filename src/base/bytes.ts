@@ -11,7 +11,9 @@ const EMPTY = Buffer.alloc(0);
 
 export const VARINT_BYTES_MAX = 8;
 
-/** Stores a varint at `at` and returns its end. The caller has checked the room. */
+/**
+ * Stores a varint at `at` and returns its end offset. The caller must ensure that there is room.
+ */
 export function storeVarint(bytes: Buffer, at: number, value: number): number {
   assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, 'a varint is 0 … 2^53 - 1');
   let end = at;
@@ -68,21 +70,21 @@ export class ByteWriter {
   }
 
   /**
-   * Returns the memory with room for `bytes` more from `length` on, for records that are written so
-   * often that a check for each field would cost too much. advanceTo() ends the record.
+   * Returns the buffer with room for `bytes` more bytes from `length` on. It is meant for hot-path
+   * records, where a capacity check per field would cost too much. advanceTo() ends the record.
    */
   reserve(bytes: number): Buffer {
     this.#room(bytes);
     return this.#buffer;
   }
 
-  /** Keeps what was stored in the reserved memory before the offset `end`. */
+  /** Commits the bytes stored in the reserved memory up to the offset `end`. */
   advanceTo(end: number): void {
     assert(end >= this.#length && end <= this.#buffer.length, 'a record lies in its reserved room');
     this.#length = end;
   }
 
-  /** The bytes alone, without a length. */
+  /** Writes the bytes without a length prefix. */
   raw(bytes: Uint8Array): void {
     this.#room(bytes.length);
     this.#buffer.set(bytes, this.#length);
@@ -95,13 +97,13 @@ export class ByteWriter {
     this.#length += other.#buffer.copy(this.#buffer, this.#length, 0, other.#length);
   }
 
-  /** A varint with the length, followed by the bytes. */
+  /** Writes the length as a varint, followed by the bytes. */
   bytes(bytes: Uint8Array): void {
     this.varint(bytes.length);
     this.raw(bytes);
   }
 
-  /** UTF-8 text as length-prefixed bytes. */
+  /** Writes UTF-8 text as length-prefixed bytes. */
   text(text: string): void {
     this.bytes(Buffer.from(text, 'utf8'));
   }
@@ -112,12 +114,12 @@ export class ByteWriter {
     this.#buffer.writeUInt32BE(value, offset);
   }
 
-  /** The content as a view, which the next write may overwrite. */
+  /** Returns a view of the content, which the next write may overwrite. */
   view(from = 0): Buffer {
     return this.#buffer.subarray(from, this.#length);
   }
 
-  /** The content as a separate buffer. */
+  /** Returns a copy of the content. */
   copy(): Buffer {
     const bytes = Buffer.allocUnsafe(this.#length);
     this.#buffer.copy(bytes, 0, 0, this.#length);
@@ -134,8 +136,8 @@ export class ByteWriter {
 }
 
 /**
- * Copies bytes that will be kept for long. Node.js cuts small buffers from blocks of 64 KiB, and a
- * single one of them prevents its whole block from being freed.
+ * Copies long-lived bytes into their own allocation. Node.js slices small buffers from 64 KiB pool
+ * blocks, and a single slice keeps its whole block alive.
  */
 export function copyInOwnMemory(bytes: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length);
@@ -143,24 +145,30 @@ export function copyInOwnMemory(bytes: Buffer): Buffer {
   return copy;
 }
 
-/** A part of a larger buffer. One object is reused for many parts, which costs less than views. */
+/**
+ * A range of a larger buffer. One object is reused for many ranges, which is cheaper than creating
+ * views.
+ */
 export class ByteSpan {
   bytes: Buffer = EMPTY;
   from = 0;
   length = 0;
 
   pointAt(bytes: Buffer, from = 0, length = bytes.length): void {
-    // Mostly it is the same buffer, and to store a reference costs work of the garbage collector.
+    // The store is skipped if the buffer is the same, as it usually is, because storing a reference
+    // costs garbage collector work.
     if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.length = length;
   }
 
-  /** Copies the bytes to `at` of `target`, which has the room, and returns their end there. */
+  /**
+   * Copies the bytes to offset `at` of `target`, which must have room, and returns the end offset.
+   */
   copyTo(target: Buffer, at: number): number {
     const { bytes, from, length } = this;
     if (length > LOOP_BYTES_MAX) {
-      // target.set() would take three times as long where the target is shared memory.
+      // target.set() would take three times as long if the target is shared memory.
       bytes.copy(target, at, from, from + length);
     } else {
       for (let offset = 0; offset < length; offset++) {
@@ -170,7 +178,7 @@ export class ByteSpan {
     return at + length;
   }
 
-  /** The bytes as a view of the larger buffer. */
+  /** Returns the bytes as a view of the larger buffer. */
   view(): Buffer {
     return this.bytes.subarray(this.from, this.from + this.length);
   }
@@ -219,7 +227,7 @@ export class ByteReader {
     throw badBytes(`a varint at offset ${this.#at} is longer than 53 bits`);
   }
 
-  /** A view of the next `length` bytes. Copy it if it is needed longer than the message. */
+  /** Returns a view of the next `length` bytes. Callers must copy it if it outlives the message. */
   raw(length: number): Buffer {
     if (length === 0) return EMPTY;
     const start = this.#take(length);
@@ -241,7 +249,7 @@ export class ByteReader {
     return this.#take(length);
   }
 
-  /** A view of length-prefixed bytes. */
+  /** Returns a view of length-prefixed bytes. */
   bytes(): Buffer {
     return this.raw(this.varint());
   }
@@ -250,7 +258,7 @@ export class ByteReader {
     return this.bytes().toString('utf8');
   }
 
-  /** A view of all remaining bytes. */
+  /** Returns a view of all remaining bytes. */
   rest(): Buffer {
     return this.raw(this.left);
   }

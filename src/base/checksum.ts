@@ -1,7 +1,7 @@
 // CRC-32 (ISO-HDLC, as in zlib and PNG), native in Node.js. It protects every batch of the commit
 // log and every frame between nodes against corruption and torn writes, but not against an
-// attacker. With a seed, a checksum also depends on the place of the data: correct bytes in the
-// wrong file or at the wrong offset fail too.
+// attacker. With a seed, a checksum also depends on the location of the data, so correct bytes in
+// the wrong file or at the wrong offset fail too.
 //
 // This is the only import of a `node:` module in the core. The function is pure.
 

@@ -6,7 +6,8 @@
 // option, is a KvorumError: its message says what happened and why, and `fix` says what to do.
 
 /**
- * Nodes of other releases read a code by its place in this list, so it only grows at its end.
+ * All error codes. New codes must be appended, because nodes of other releases identify a code by
+ * its index in this list.
  */
 export const ERROR_CODES = [
   'BAD_BYTES',
@@ -65,12 +66,12 @@ export function hasCode(error: unknown, code: ErrorCode): error is KvorumError {
   return error instanceof KvorumError && error.code === code;
 }
 
-/** The message and the fix in one line. */
+/** Formats the message and the fix as one line. */
 export function lineOf({ message, fix }: KvorumError): string {
   return `${message} (${fix})`;
 }
 
-/** The message of any thrown value. */
+/** Returns the message of any thrown value. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

@@ -1,7 +1,10 @@
 // Runs many requests concurrently, but only a limited number at a time. Otherwise an MGET of a
 // million keys would queue a million requests ahead of the next client.
 
-/** Returns results in the order of `items`. Rejects with the first rejection and starts no more. */
+/**
+ * Runs `run` for each item and returns the results in order. Rejects with the first failure and
+ * starts no further items.
+ */
 export async function fanOut<Item, Result>(
   items: readonly Item[],
   atOnceMax: number,

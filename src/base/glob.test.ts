@@ -76,7 +76,7 @@ describe('Glob', () => {
     });
   }
 
-  it('means what the textbook means', () => {
+  it('agrees with the textbook algorithm', () => {
     const pattern = fc.string({ unit: fc.constantFrom(...'ab*?[]^-\\'), maxLength: 10 });
     const key = fc.string({ unit: fc.constantFrom(...'ab-]^\\'), maxLength: 8 });
     fc.assert(
@@ -85,7 +85,7 @@ describe('Glob', () => {
     );
   });
 
-  it('finds parts that are longer than a machine word, or lie across two', () => {
+  it('finds parts that are longer than a machine word, or span two words', () => {
     const token = fc.constantFrom('a', 'a', 'a', 'b', '?', '[ab]', '[^b]', '[\x1f-a]');
     const parts = fc.array(fc.array(token, { maxLength: 80, size: 'max' }), { maxLength: 4 });
     const filler = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 6 });
@@ -126,7 +126,7 @@ describe('Glob', () => {
     }
   });
 
-  it('accepts the pattern of a request up to its limits, and refuses it beyond them', () => {
+  it('accepts a client pattern up to the limits, and rejects it beyond them', () => {
     const longest = '?'.repeat(PATTERN_BYTES_MAX);
     const inner = 'a'.repeat(INNER_TOKENS_MAX);
     assert.ok(parseClientGlob(bytes(longest)).matches(bytes(longest)));

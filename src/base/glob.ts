@@ -1,14 +1,14 @@
 // The glob patterns of Redis, matched by bytes: `*` any bytes, `?` one byte, `[a-z0]` one byte of a
 // class, `[^…]` one byte outside it, `\x` the byte x itself.
 //
-// The stars divide a pattern into parts, whose tokens take exactly one byte each:
+// The stars divide a pattern into parts, whose tokens match exactly one byte each:
 //
 //   head * part * part * tail
 //
 // The head must match the beginning of the key and the tail its end. Each inner part is searched
-// for once, from the end of the previous one, because its leftmost match leaves the most room for
+// for once, from the end of the previous part, because its leftmost match leaves the most room for
 // the rest. The search is Shift-And (Baeza-Yates and Gonnet, 1992): one step for each byte of the
-// key and each 32 tokens of the part. Nothing is ever tried again.
+// key and each 32 tokens of the part. There is no backtracking.
 
 import { KvorumError } from './errors.ts';
 
@@ -21,9 +21,9 @@ const BYTE_VALUES = 256;
 /** A class is a bit set of byte values. */
 const CLASS_WORDS = BYTE_VALUES / WORD_BITS;
 
-/** Enough for the longest key with every byte escaped. */
+/** Maximum pattern size, enough for the longest key with every byte escaped. */
 export const PATTERN_BYTES_MAX = 64 * 1024;
-/** With this many tokens between two stars, a byte of a key takes 32 steps. */
+/** Maximum number of tokens between two stars. At this limit each byte of a key takes 32 steps. */
 export const INNER_TOKENS_MAX = 1_024;
 
 const [STAR_BYTE, QUESTION, OPEN, CLOSE, CARET, DASH, BACKSLASH] = Buffer.from('*?[]^-\\');
@@ -36,8 +36,8 @@ export class Glob {
   readonly #stars: number[] = [];
   readonly #classes: number[] = [];
   /**
-   * Bit t of the inner tokens is set in `masks[(t >> 5) * 256 + byte]` if token t takes the byte.
-   * Built by the first search.
+   * The Shift-And masks, built by the first search. Bit t is set in `masks[(t >> 5) * 256 + byte]`
+   * if inner token t matches the byte.
    */
   #masks = NO_WORDS;
   /** Number of tokens of the longest inner part. */
@@ -62,8 +62,8 @@ export class Glob {
   }
 
   /**
-   * The steps that each byte of a key takes at worst. 0 if the pattern has no inner part: then the
-   * work depends only on the length of the pattern.
+   * The worst-case number of steps per key byte. It is 0 if the pattern has no inner part, because
+   * the work then depends only on the pattern's length.
    */
   get stepsPerByte(): number {
     return Math.ceil(this.#innerTokensMax / WORD_BITS);
@@ -198,8 +198,8 @@ export function parseClientGlob(pattern: Buffer): Glob {
 }
 
 /**
- * The prefix that all matching keys share: the bytes of the pattern before its first special one.
- * It shows whether a hash tag confines the pattern to one slot.
+ * Returns the prefix that all matching keys share: the pattern's bytes before its first special
+ * byte. It shows whether a hash tag confines the pattern to one slot.
  */
 export function literalPrefix(pattern: Buffer): Buffer {
   const end = pattern.findIndex((byte) => [STAR_BYTE, QUESTION, OPEN, BACKSLASH].includes(byte));

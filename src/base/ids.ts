@@ -3,12 +3,12 @@
 
 import { KvorumError } from './errors.ts';
 
-/** 40 lower-case hex digits, the format that Redis Cluster clients expect. */
+/** A node id: 40 lower-case hex digits, the format that Redis Cluster clients expect. */
 export type NodeId = string & { readonly brand: 'NodeId' };
 
 /**
- * 32 lower-case hex digits: a digest of the configuration with which a cluster began. Nodes with
- * different cluster ids refuse each other's messages.
+ * A cluster id: 32 lower-case hex digits, a digest of the cluster's initial configuration. Nodes
+ * with different cluster ids reject each other's messages.
  */
 export type ClusterId = string & { readonly brand: 'ClusterId' };
 
@@ -17,18 +17,18 @@ export type ClusterUuid = string & { readonly brand: 'ClusterUuid' };
 
 export const UUID_BYTES = 16;
 
-/** 0 … 16383: one of the equal partitions of the keys. */
+/** A hash slot, 0 … 16383: one of the equal partitions of the keys. */
 export type Slot = number & { readonly brand: 'Slot' };
 
-/** 0 … 255. Number 0 is the default keyspace. */
+/** A keyspace number, 0 … 255. Number 0 is the default keyspace. */
 export type KeyspaceNumber = number & { readonly brand: 'KeyspaceNumber' };
 
-/** `host:port`. An IPv6 host is written in brackets. */
+/** A network address, `host:port`. An IPv6 host is written in brackets. */
 export type Address = string & { readonly brand: 'Address' };
 
 export const SLOT_COUNT = 16_384;
 
-/** Both ends inclusive. */
+/** The range of all slots, with both ends inclusive. */
 export const ALL_SLOTS = { fromSlot: 0 as Slot, toSlot: (SLOT_COUNT - 1) as Slot } as const;
 
 /**

@@ -5,8 +5,8 @@ export const INT64_MAX = 2n ** 63n - 1n;
 export const INT64_MIN = -(2n ** 63n);
 
 /**
- * An integer as Redis accepts it: an optional minus and decimal digits without leading zeros,
- * within 64 signed bits; otherwise undefined.
+ * Parses an integer as Redis does: an optional minus and decimal digits without leading zeros,
+ * within 64 signed bits. Returns undefined for anything else.
  */
 export function integer64(word: Buffer | undefined): bigint | undefined {
   if (word === undefined || word.length === 0 || word.length > 20) return undefined;

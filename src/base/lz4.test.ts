@@ -38,13 +38,13 @@ test('long repetitions, long literals and distances beyond 64 KiB are restored',
   ok(blockOf(Buffer.alloc(1_000_000, 'a')).length < 4_000);
 });
 
-test('a block as in the description of the format', () => {
+test('a block from the format description is decoded', () => {
   // "abcd" as literals, then a match of 8 bytes at distance 4, then the last five bytes.
   const block = Buffer.from([0x44, ...Buffer.from('abcd'), 4, 0, 0x50, ...Buffer.from('vwxyz')]);
   equal(decompress(block, 17).toString(), 'abcdabcdabcdvwxyz');
 });
 
-test('a malformed block, or one of another length, is BAD_BYTES', () => {
+test('a malformed block or a wrong length fails with BAD_BYTES', () => {
   const isBad = (error: unknown) => hasCode(error, 'BAD_BYTES');
   const block = blockOf(Buffer.from('one and one and one and one and two'));
   throws(() => decompress(block, 34), isBad);

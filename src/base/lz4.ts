@@ -27,11 +27,11 @@ const LOOP_BYTES_MAX = 32;
 const STEP_BYTES = 8;
 const STEPS_BYTES_MAX = 160;
 
-/** The table has 16 KiB, so it fits into the first-level cache of a processor. */
+/** Size of the hash table in bits. The table has 16 KiB, so it fits into the L1 cache. */
 const HASH_BITS = 12;
-/** After 2^5 misses in a row the search advances by one more byte at a time, and so on. */
+/** The search step grows by one byte after every 2^5 consecutive misses. */
 const STEP_AFTER_BITS = 5;
-/** By the hash of four bytes: the position where they last occurred, plus 1; 0 if they did not. */
+/** Maps the hash of four bytes to their last position plus 1, or to 0 if they have not occurred. */
 const places = new Int32Array(2 ** HASH_BITS);
 
 /** The largest possible result of compress() for an input of this length. */
@@ -77,8 +77,8 @@ export function decompress(
   length: number,
   allocate: (length: number) => Buffer = Buffer.allocUnsafeSlow,
 ): Buffer {
-  // No valid block expands more than this. Checked first, so that a corrupt length allocates
-  // nothing.
+  // No valid block expands more than 255 times. This is checked first, so that a corrupt length
+  // allocates nothing.
   if (length > 255 * block.length) throw badBytes(`lz4: ${length} bytes from ${block.length}`);
   const to = allocate(length);
   const source = new DataView(block.buffer, block.byteOffset, block.length);

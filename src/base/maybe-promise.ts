@@ -1,5 +1,5 @@
-// A value that is usually available at once and only sometimes after a wait. Creating a promise
-// each time would cost a request more than the work that it waits for.
+// A value that is usually available immediately and only sometimes asynchronously. Always creating
+// a promise would cost a request more than the work that it waits for.
 
 export type MaybePromise<T> = T | Promise<T>;
 

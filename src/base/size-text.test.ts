@@ -2,7 +2,7 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { sizeText } from './size-text.ts';
 
-test('a size has two digits or more, and a unit that keeps it below a thousand', () => {
+test('a size has at least two digits, and a unit that keeps it below 1000', () => {
   const KIB = 1024;
   const cases: readonly (readonly [number, string])[] = [
     [0, '0 B'],

@@ -1,8 +1,9 @@
-// Formats sizes for people: `512 B`, `1.9 GB`. A kilobyte is 1,024 bytes, as in the configuration.
+// Formats human-readable sizes: `512 B`, `1.9 GB`. A kilobyte is 1,024 bytes, as in the
+// configuration.
 
 const UNITS = ['B', 'KB', 'MB', 'GB', 'TB', 'PB'] as const;
 
-/** At least two significant digits: `9.5 GB`, `79 GB`. */
+/** Formats a size with at least two significant digits: `9.5 GB`, `79 GB`. */
 export function sizeText(bytes: number): string {
   let unit = 0;
   let size = bytes;

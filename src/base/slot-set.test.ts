@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { SLOT_COUNT, type Slot } from './ids.ts';
 import { evenSpans, SlotSet } from './slot-set.ts';
 
-/** Near both ends of the ring, so that ranges touch, overlap and share bytes. */
+/** Generates slots near both ends of the ring, so that ranges touch, overlap and share bytes. */
 const anySlot = fc.integer({ min: -40, max: 40 }).map((at) => (at & (SLOT_COUNT - 1)) as Slot);
 const anySlots = fc.array(fc.tuple(anySlot, fc.nat(20)), { maxLength: 6 }).map((ranges) => {
   return ranges.flatMap(([from, length]) => {

@@ -1,22 +1,25 @@
-// A set of slots, kept as its ranges. What nodes hold, move or rebuild consists of some dozen
-// ranges, so an operation on such sets takes microseconds. A pass over 16,384 slots takes a
-// millisecond in code that seldom runs, and all requests wait for it.
+// A set of slots, stored as ranges. The slots that nodes hold, migrate or rebuild form a few dozen
+// ranges, so a set operation takes microseconds. A pass over all 16,384 slots would take a
+// millisecond in cold code, and block all requests.
 
 import { SLOT_COUNT, type Slot } from './ids.ts';
 
-/** Both ends inclusive. */
+/** A range of slots, with both ends inclusive. */
 export interface SlotSpan {
   readonly fromSlot: Slot;
   readonly toSlot: Slot;
 }
 
-/** Immutable. */
+/** An immutable set of slots. */
 export class SlotSet implements Iterable<Slot> {
   static readonly NONE = new SlotSet([]);
   static readonly ALL = new SlotSet([0, SLOT_COUNT]);
 
   readonly size: number = 0;
-  /** Strictly ascending: the first slot of a range, the one after its last, and so on. */
+  /**
+   * The range boundaries, strictly ascending: the first slot of a range, the slot after its last,
+   * and so on.
+   */
   readonly #borders: readonly number[];
 
   private constructor(borders: readonly number[]) {
@@ -26,21 +29,21 @@ export class SlotSet implements Iterable<Slot> {
     }
   }
 
-  /** The slots may come in any order. */
+  /** Creates a set from slots in any order. */
   static of(slots: Iterable<Slot>): SlotSet {
     const borders: number[] = [];
     for (const slot of Uint16Array.from(slots).sort()) append(borders, slot, slot + 1);
     return new SlotSet(borders);
   }
 
-  /** The spans must ascend. */
+  /** Creates a set from spans, which must be in ascending order. */
   static ofSpans(spans: readonly SlotSpan[]): SlotSet {
     const borders: number[] = [];
     for (const { fromSlot, toSlot } of spans) append(borders, fromSlot, toSlot + 1);
     return new SlotSet(borders);
   }
 
-  /** Reads what toBits() has written. Bytes that are missing count as 0. */
+  /** Decodes the output of toBits(). Missing bytes count as 0. */
   static ofBits(bits: Buffer): SlotSet {
     const borders: number[] = [];
     let before = 0;
@@ -57,7 +60,7 @@ export class SlotSet implements Iterable<Slot> {
     return new SlotSet(borders);
   }
 
-  /** 2,048 bytes: slot s is bit s % 8 of byte s / 8. */
+  /** Encodes the set as a bitmap of 2,048 bytes: slot s is bit s % 8 of byte s / 8. */
   toBits(): Buffer {
     const bits = Buffer.alloc(SLOT_COUNT / 8);
     for (const { fromSlot, toSlot } of this.spans()) {
@@ -104,7 +107,7 @@ export class SlotSet implements Iterable<Slot> {
     return this.intersection(SlotSet.ofSpans([span]));
   }
 
-  /** Its lowest slots, `count` at most. */
+  /** Returns the lowest `count` slots of the set, or all if there are fewer. */
   first(count: number): SlotSet {
     const borders: number[] = [];
     let left = count;
@@ -116,7 +119,7 @@ export class SlotSet implements Iterable<Slot> {
     return new SlotSet(borders);
   }
 
-  /** As few as possible, ascending. */
+  /** Returns the set as the fewest possible spans, in ascending order. */
   spans(): SlotSpan[] {
     const borders = this.#borders;
     const spans: SlotSpan[] = [];
@@ -127,7 +130,7 @@ export class SlotSet implements Iterable<Slot> {
     return spans;
   }
 
-  /** Its slots, ascending. */
+  /** Iterates over the slots in ascending order. */
   [Symbol.iterator](): Iterator<Slot> {
     const slots: Slot[] = [];
     for (const { fromSlot, toSlot } of this.spans()) {
@@ -160,7 +163,9 @@ function append(borders: number[], from: number, end: number): void {
   else borders.push(from, end);
 }
 
-/** The longest spans in which none of the tables, which have a value for each slot, changes. */
+/**
+ * Returns the maximal spans in which every table is constant. Each table has one value per slot.
+ */
 export function evenSpans(...tables: readonly (Uint8Array | Uint16Array)[]): SlotSpan[] {
   const starts = new Set([0, SLOT_COUNT]);
   for (const table of tables) {

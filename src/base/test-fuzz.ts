@@ -1,6 +1,6 @@
-// Fuzz tests for binary formats. They mutate valid bytes as faulty disks, networks and unknown
+// Helpers for fuzzing binary formats. They mutate valid bytes as faulty disks, networks and unknown
 // senders do. Every reader must then return a result or throw a KvorumError with an expected code,
-// and must not allocate memory only because the bytes claim to need it.
+// and must not allocate memory based on an unchecked length.
 
 import { ok } from 'node:assert/strict';
 import fc from 'fast-check';
@@ -37,7 +37,7 @@ function spliced(bytes: Buffer, from: number, to: number, piece: Uint8Array): Bu
   return Buffer.concat([bytes.subarray(0, from), piece, bytes.subarray(to)]);
 }
 
-/** Applies one mutation. Inserted pieces may come from `others`. */
+/** Generates one mutation. Inserted pieces may come from `others`. */
 function mutation(others: readonly Buffer[]): fc.Arbitrary<Mutation> {
   const place = fc.nat(1 << 20);
   const length = fc.oneof(fc.nat(8), fc.nat(400));
@@ -95,7 +95,7 @@ function mutation(others: readonly Buffer[]): fc.Arbitrary<Mutation> {
   return fc.oneof(flip, overwrite, truncate, remove, duplicate, splice, noise);
 }
 
-/** One of `samples` with one to three mutations, or sometimes random bytes. */
+/** Generates one of `samples` with one to three mutations, or sometimes random bytes. */
 export function mutants(samples: readonly Buffer[]): fc.Arbitrary<Buffer> {
   const changes = fc.array(mutation(samples), { minLength: 1, maxLength: 3 });
   const mutated = fc.tuple(fc.constantFrom(...samples), changes).map(([sample, mutations]) => {
@@ -120,7 +120,8 @@ export function expectCode(error: unknown, codes: readonly ErrorCode[]): void {
 }
 
 /**
- * The result of `read`, or undefined if it threw one of these codes. Any other error is rethrown.
+ * Returns the result of `read`, or undefined if it threw one of these codes. Any other error is
+ * rethrown.
  */
 export function answerOf<T>(read: () => T, codes: readonly ErrorCode[]): T | undefined {
   try {

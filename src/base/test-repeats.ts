@@ -1,6 +1,6 @@
-// How often a test repeats itself with other seeds or examples. `npm test` and `npm run test:long`
-// try as few cases as find what is usually broken. `npm run test:release` runs every test file that
-// imports this once more, with three times as many.
+// Controls how many seeds or examples a test runs. `npm test` and `npm run test:long` run just
+// enough cases to find common bugs. `npm run test:release` reruns every test file that imports this
+// module with three times as many.
 //
 // `KVORUM_FUZZ=100 npm test -- fuzz` runs a hundred times as many.
 
@@ -8,10 +8,10 @@ import { type TestContext, test } from 'node:test';
 
 const FACTOR = Number(process.env.KVORUM_FUZZ ?? 1);
 
-/** Whether there is time for cases that only `npm run test:release` tries. */
+/** Whether to run the cases that are reserved for `npm run test:release`. */
 export const isThorough = FACTOR > 1;
 
-/** A test for which only `npm run test:release` has time. */
+/** Registers a test that only runs in `npm run test:release`. */
 export function longTest(name: string, body: (t: TestContext) => Promise<void>): void {
   if (isThorough) test(name, body);
 }
@@ -21,12 +21,12 @@ export function timesOf(usual: number): number {
   return Math.max(1, Math.round(usual * FACTOR));
 }
 
-/** So many seeds, from `first` on. */
+/** Returns consecutive seeds from `first` on, as many as timesOf() gives. */
 export function seedsFrom(first: number, usual: number): number[] {
   return Array.from({ length: timesOf(usual) }, (_, i) => first + i);
 }
 
-/** The same as an option of a property. */
+/** Returns the scaled number of cases as fast-check options. */
 export function casesOf(usual: number): { readonly numRuns: number } {
   return { numRuns: timesOf(usual) };
 }

@@ -1,6 +1,7 @@
-// Why a TLS connection was not made, in words: OpenSSL's own name a line of its source.
+// Explains in plain words why a TLS connection failed, because OpenSSL's own messages cite lines of
+// its source code.
 
-/** By the code of the error; undefined if it says nothing about TLS. */
+/** Returns the explanation for an error code; undefined if the code is not a known TLS failure. */
 export function tlsFault(code: unknown): string | undefined {
   const known = String(code);
   if (known === 'CERT_HAS_EXPIRED') return 'its certificate has expired';
@@ -9,7 +10,9 @@ export function tlsFault(code: unknown): string | undefined {
   return NO_TLS.test(known) ? 'it does not speak TLS' : undefined;
 }
 
-/** The same, or else what the error says without the line of OpenSSL's source. */
+/**
+ * Returns the TLS explanation, or else the error's own reason without OpenSSL's source location.
+ */
 export function reasonOfFailure(error: Error): string {
   const { code, reason } = error as Error & { readonly code?: string; readonly reason?: string };
   return tlsFault(code) ?? reason ?? error.message;

@@ -1,5 +1,5 @@
-// Collects work for the end of the current turn of the event loop. Everything that a turn produces
-// for one receiver, on whatever socket, disk or timer event, can then be sent in a single write.
+// Collects work for the end of the current event-loop tick. Everything that a tick produces for one
+// receiver, from any socket, disk or timer event, can then be sent in a single write.
 
 export class TurnEnd<Item> {
   readonly #clock: { atTurnEnd(run: () => void): void };
@@ -11,7 +11,7 @@ export class TurnEnd<Item> {
     this.#run = run;
   }
 
-  /** An item that is added twice in one turn is run twice. */
+  /** Queues an item. An item that is added twice in one tick is run twice. */
   add(item: Item): void {
     if (this.#items.length === 0) this.#clock.atTurnEnd(this.#runAll);
     this.#items.push(item);

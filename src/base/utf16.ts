@@ -1,11 +1,11 @@
-// Recognizes text files in UTF-16, as editors and shells of Windows write them.
+// Detects UTF-16 text files, which Windows editors and shells often write.
 
-/** A name that TextDecoder knows. */
+/** A UTF-16 encoding label for TextDecoder. */
 export type Utf16Form = 'utf-16le' | 'utf-16be';
 
 /**
- * The byte order of UTF-16; undefined for other encodings. Without a byte-order mark UTF-16 is
- * recognized because every other byte of mostly ASCII text is 0.
+ * Returns the byte order of UTF-16 text; undefined for other encodings. Without a byte-order mark,
+ * UTF-16 is recognized because every other byte of mostly ASCII text is 0.
  */
 export function utf16Form(bytes: Buffer): Utf16Form | undefined {
   const mark = bytes.length < 2 ? 0 : bytes.readUInt16BE(0);

@@ -20,7 +20,7 @@ function writers(count: number): VersionVector {
   return Array.from({ length: count }, (_, i) => ({ actor: actorOf(i, 1), counter: i + 1 }));
 }
 
-test('a context is equal after encoding and decoding', () => {
+test('a context survives an encode/decode round trip', () => {
   const keyspaces = fc.nat(255).map((number) => number as KeyspaceNumber);
   fc.assert(
     fc.property(fc.nat(300), keyspaces, (count, keyspace) => {
@@ -44,7 +44,7 @@ const REFUSED = [
 ] as const;
 
 for (const [name, text, why] of REFUSED) {
-  test(`a context is refused: ${name}`, () => {
+  test(`an invalid context is rejected: ${name}`, () => {
     assert.throws(
       () => decodeContext(text, KEYSPACE),
       (error) => hasCode(error, 'BAD_CONTEXT') && why.test(error.message) && error.fix.length > 0,
@@ -57,7 +57,7 @@ test('a context has room for five hundred writers', () => {
   assert.equal(decodeContext(text, KEYSPACE).length, 500);
 });
 
-test('whatever a client sends, the answer is a vector or BAD_CONTEXT', () => {
+test('any client input decodes to a vector or throws BAD_CONTEXT', () => {
   const flip = fc.tuple(fc.nat(TEXT.length - 1), fc.constantFrom(...'ABCxyz019-_+/= é'));
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.base64String()), fc.array(flip), (text, flips) => {
@@ -76,7 +76,7 @@ test('whatever a client sends, the answer is a vector or BAD_CONTEXT', () => {
   );
 });
 
-test('malformed bytes with a valid checksum are a valid vector or BAD_CONTEXT', () => {
+test('malformed bytes with a valid checksum decode to a vector or throw BAD_CONTEXT', () => {
   const samples = [VECTOR, EMPTY_VECTOR, writers(20)].map((vector) =>
     Buffer.from(encodeContext(vector, KEYSPACE), 'base64url'),
   );
@@ -89,7 +89,7 @@ test('malformed bytes with a valid checksum are a valid vector or BAD_CONTEXT', 
   fc.assert(property, casesOf(3_000));
 });
 
-test('an incarnation in the distant future is refused, one from a clock ahead is accepted', () => {
+test('a far-future incarnation is rejected, but one from a fast clock is accepted', () => {
   const nowMs = Date.UTC(2027, 0, 1);
   const life = (year: number): VersionVector => {
     const incarnation = (Date.UTC(year, 0, 1) - Date.UTC(2026, 0, 1)) / 1000;

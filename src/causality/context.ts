@@ -17,19 +17,19 @@ import { CUT, readVector, type VersionVector, writeVector } from './version-vect
 const FORMAT = 1;
 const CRC_BYTES = 4;
 // A node that started while its clock was years ahead keeps that incarnation number, so its
-// contexts must be accepted. Numbers further ahead can only be forged. They must not be accepted,
-// because later incarnations need higher ones, and there are only 32 bits.
+// contexts must be accepted. An incarnation further ahead than this limit can only be forged. It
+// must be rejected, because later incarnations need higher numbers and there are only 32 bits.
 const AHEAD_MS_MAX = 10 * 365 * 86_400_000;
 
 const BYTES_MIN = 3 + CRC_BYTES;
 
-// Half of the 16 KiB that Node.js accepts for all headers of a request. This is enough for more
-// than 500 actors, while three are usual.
+// Maximum length of an encoded context: half of the 16 KiB that Node.js accepts for all headers of
+// a request. That is enough for more than 500 actors; a typical context has three.
 const TEXT_LENGTH_MAX = 8_192;
 
 const scratch = new ByteWriter(64);
 
-/** `vector` may be encoded already, by writeVector(). */
+/** Encodes a context for clients. `vector` may already have been serialized by writeVector(). */
 export function encodeContext(vector: VersionVector | ByteSpan, keyspace: KeyspaceNumber): string {
   const w = scratch;
   w.clear();
@@ -76,7 +76,8 @@ function checkedBytes(text: string): Buffer {
     throw badContext(`has ${text.length} characters, and ${TEXT_LENGTH_MAX} are the most`);
   }
   const bytes = Buffer.from(text, 'base64url');
-  // Buffer ignores characters that are not base64url, so the result is encoded again to find them.
+  // Buffer.from() ignores characters that are not base64url, so re-encode the result to detect
+  // them.
   if (bytes.toString('base64url') !== text) throw badContext('is not base64url');
   if (bytes.length < BYTES_MIN) throw badContext('is too short');
   const checksumAt = bytes.length - CRC_BYTES;

@@ -34,12 +34,18 @@ type Step =
   | { readonly kind: 'late'; readonly age: number; readonly at: number }
   /** The replica continues as a new actor. */
   | { readonly kind: 'crash'; readonly at: number }
-  /** All replicas exchange their objects, and one of them closes what all have confirmed. */
+  /**
+   * All replicas exchange their objects, then one replica closes its context over the writes that
+   * all have confirmed.
+   */
   | { readonly kind: 'close'; readonly at: number };
 
 const replica = fc.nat(REPLICAS - 1);
 const client = fc.nat(CLIENTS - 1);
-/** Only a few values, so that clocks stand still, go back and agree more often than real ones. */
+/**
+ * Timestamps come from a small range, so that clocks stall, go backwards and tie more often than
+ * real clocks do.
+ */
 const time = fc.nat(12);
 
 const anySteps: fc.Arbitrary<Step[]> = fc.array(
@@ -55,7 +61,7 @@ const anySteps: fc.Arbitrary<Step[]> = fc.array(
   { maxLength: 60 },
 );
 
-/** The dots of one replica's writes, in order. */
+/** A model replica, which holds one object and issues consecutive dots for its writes. */
 class Replica {
   object: StoredObject = EMPTY_OBJECT;
   #counter = 0;
@@ -108,7 +114,7 @@ function dotOf(id: string): Dot {
   return { actor, counter };
 }
 
-/** For each sibling, all writes that it descends from, including itself. */
+/** Maps each sibling to all writes that it descends from, including itself. */
 type Histories = ReadonlyMap<string, ReadonlySet<string>>;
 
 function mergeHistories(a: Histories, b: Histories): Histories {
@@ -122,7 +128,10 @@ function writeHistory(own: Histories, seen: Histories, id: string): Histories {
   return new Map([...[...own].filter(([other]) => !past.has(other)), [id, past]]);
 }
 
-/** The objects of all replicas after every step. Throws if one of them differs from the oracle. */
+/**
+ * Runs the steps under the rule `siblings` and returns the affected replica's object after each
+ * step. Throws if an object differs from the oracle.
+ */
 function runWithSiblings(steps: readonly Step[]): StoredObject[] {
   const replicas = newReplicas();
   const oracle: Histories[] = replicas.map(() => new Map());
@@ -164,7 +173,10 @@ function runWithSiblings(steps: readonly Step[]): StoredObject[] {
   return states;
 }
 
-/** Merges all replicas into the first, and then the first into all: they end up with all writes. */
+/**
+ * Returns the merges that give every replica all writes: each replica into the first, then the
+ * first into each.
+ */
 function exchanges(): [to: number, from: number][] {
   const others = Array.from({ length: REPLICAS - 1 }, (_, i) => i + 1);
   return [
@@ -178,7 +190,10 @@ interface Known {
   readonly newest: Sibling | undefined;
 }
 
-/** The same for the rule `latest`: each replica is a set of writes and the newest of them. */
+/**
+ * Like runWithSiblings(), but for the rule `latest`: the oracle models a replica as a set of writes
+ * and the newest write in that set.
+ */
 function runWithLatest(steps: readonly Step[]): StoredObject[] {
   const replicas = newReplicas();
   const oracle: Known[] = replicas.map(() => ({ writes: new Set(), newest: undefined }));
@@ -307,7 +322,7 @@ test('a write that saw everything leaves exactly one sibling on all replicas', (
   );
 });
 
-test('the oracle notices a merge that brings replaced siblings back', () => {
+test('the oracle detects a merge that resurrects replaced siblings', () => {
   // A canary: the tests above only mean something if random histories also expose a wrong merge.
   const broken = (a: StoredObject, b: StoredObject): StoredObject => {
     const { context } = mergeObjects(a, b);

@@ -1,4 +1,4 @@
-// The encoding of a counter beside its value (counter.ts), at the end of an object:
+// Encoding of the counter state (counter.ts) that accompanies a value, at the end of an object:
 //
 //   varint  0: the sibling has no counter; otherwise 2 × the number of shares, + 2 if there is a
 //           base, + 1 if not
@@ -31,7 +31,7 @@ import { readOrigin, writeOrigin } from './origin-format.ts';
 import type { Counter, CounterOrder, Share, Sibling } from './stored-object.ts';
 
 const SHARE_BYTES_MIN = 6;
-/** More than a sum of 64-bit integers ever takes. */
+/** Maximum size of a `number`. A sum of 64-bit integers never needs this many bits. */
 const NUMBER_BITS_MAX = 126n;
 
 export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling): void {
@@ -67,7 +67,10 @@ export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling):
   }
 }
 
-/** The same sibling with its counter. Throws BAD_BYTES. */
+/**
+ * Reads the counter state and returns the sibling with that state attached. Throws BAD_BYTES if the
+ * input is malformed.
+ */
 export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
   const head = r.varint();
   if (head === 0) return sibling;

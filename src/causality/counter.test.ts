@@ -1,5 +1,5 @@
-// Some nodes count on one key, replace it and delete it, and exchange their copies in any order.
-// After each step the value must be what an oracle says that knows every write.
+// Several nodes increment, overwrite and delete one key, and exchange their copies in any order.
+// After each step, the value must match an oracle that knows every write.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -36,14 +36,17 @@ const everything = fc.array(fc.oneof(adds, adds, merges, merges, sets, crashes),
 interface Written {
   readonly by?: bigint;
   readonly set?: { readonly time: number; readonly text: string | undefined };
-  /** The writes that its writer had seen. */
+  /** The writes that the writing node had already seen. */
   readonly seen: ReadonlySet<number>;
 }
 
 const here = new PlainObject();
 const there = new PlainObject();
 
-/** Nodes with their copies, and what each knows according to the oracle. */
+/**
+ * Model nodes, each with its copy of the key and the set of writes that it has seen according to
+ * the oracle.
+ */
 class Nodes {
   readonly copies: StoredObject[] = Array(NODES).fill(EMPTY_OBJECT);
   readonly known: ReadonlySet<number>[] = Array(NODES).fill(new Set<number>());
@@ -95,7 +98,7 @@ class Nodes {
     return liveSiblings(this.copies[node]!, 1)[0]?.value.toString();
   }
 
-  /** The last base, and what was added without being seen by any. */
+  /** Returns the expected value: the latest base plus the increments that no base had seen. */
   expected(node: number): string | undefined {
     const known = [...this.known[node]!].map((id) => ({ id, ...this.writes[id]! }));
     const bases = known.filter(({ set }) => set !== undefined);
@@ -124,7 +127,7 @@ function follow(steps: readonly Step[], check: (nodes: Nodes) => void): Nodes {
   return nodes;
 }
 
-test('whatever is added on any node counts exactly once', () => {
+test('every increment on any node is counted exactly once', () => {
   fc.assert(
     fc.property(counting, (steps) => {
       const nodes = follow(steps, () => undefined);
@@ -136,7 +139,7 @@ test('whatever is added on any node counts exactly once', () => {
   );
 });
 
-test('SET and DEL take away what their writer had seen, and nothing else', () => {
+test('SET and DEL discard only the increments that their writer had seen', () => {
   fc.assert(
     fc.property(everything, (steps) => {
       follow(steps, (nodes) => {
@@ -162,7 +165,7 @@ test('merging is associative', () => {
   );
 });
 
-test('when all hold the same, shares of earlier incarnations become part of the base', () => {
+test('once replicas are in sync, shares of earlier incarnations are folded into the base', () => {
   fc.assert(
     fc.property(counting, counting, (before, after) => {
       const nodes = follow(before, () => undefined);
@@ -180,7 +183,7 @@ test('when all hold the same, shares of earlier incarnations become part of the 
   );
 });
 
-test('it counts once also where one node has closed the copy that others go on with', () => {
+test('increments count once even if only one node has closed its context', () => {
   const add = (at: number, by: bigint): Step => ({ kind: 'add', at, by });
   const closing: Step[] = [add(2, -1n), { kind: 'crash', at: 2 }, add(2, 5n)];
   fc.assert(
@@ -199,7 +202,7 @@ test('it counts once also where one node has closed the copy that others go on w
   );
 });
 
-/** A write of one node on its copy, with an expiry. */
+/** Applies a write with an optional expiry to one node's copy and returns the new object. */
 function written(
   known: StoredObject,
   node: number,
@@ -213,7 +216,7 @@ function written(
   return keepLatest(writeSibling(known, known.context, sibling));
 }
 
-test('an expiry that one side sets stays, and so does what the other side adds', () => {
+test("a merge keeps one side's expiry and the other side's increments", () => {
   const both = written(EMPTY_OBJECT, 1, { time: 1, effect: 7n, text: '7' });
   const expiring = written(both, 1, { time: 2, effect: 'expire', text: '7', expiresAt: 50 });
   const counted = written(both, 2, { time: 3, effect: 5n, text: '12' });
@@ -222,7 +225,7 @@ test('an expiry that one side sets stays, and so does what the other side adds',
   assert.equal(sibling?.expiresAt, 50);
 });
 
-test('a counter that has expired begins at 0 on both sides', () => {
+test('an expired counter restarts at 0 on both sides', () => {
   const old = written(EMPTY_OBJECT, 1, { time: 1, effect: 57n, text: '57', expiresAt: 50 });
   const one = written(old, 1, { time: 60, effect: 1n, text: '1', expired: 50, expiresAt: 90 });
   const other = written(old, 2, { time: 61, effect: 2n, text: '2', expired: 50, expiresAt: 91 });
@@ -231,7 +234,7 @@ test('a counter that has expired begins at 0 on both sides', () => {
   assert.equal(sibling?.expiresAt, 91);
 });
 
-test('the fast road sees the number; a counter of three nodes takes less than 100 bytes', () => {
+test('the fast path reads the sum, and a three-node counter needs under 100 bytes', () => {
   const nodes = new Nodes();
   for (const at of [0, 1, 2, 0]) nodes.run({ kind: 'add', at, by: 1_000_000n });
   nodes.meet();
@@ -246,7 +249,7 @@ test('the fast road sees the number; a counter of three nodes takes less than 10
   assert.deepEqual(readVersion(new ByteReader(bytes)).context, object.context);
 });
 
-test('damaged counters are refused or harmless', () => {
+test('corrupt counters are rejected or decode safely', () => {
   const nodes = new Nodes();
   for (const at of [0, 1, 2]) nodes.run({ kind: 'add', at, by: -5n });
   nodes.meet();

@@ -1,26 +1,27 @@
-// Counts of several nodes that add up. When a network is split, both sides may go on counting on
-// one key. Of two plain values the newer one would stay, and with it the increments of one side
-// only. So the value of a counter has a small table beside it: what each actor has added in all.
+// Counters whose increments on different nodes add up. During a network partition, both sides may
+// keep incrementing the same key. With ordinary values the newer value would win, and the other
+// side's increments would be lost. A counter therefore stores a small table with its value: the
+// total that each actor has added (the actor's share).
 //
-// The value that clients read is always the sum: base + all that was added − all that a later SET
-// had seen. Two tables are merged without losing or doubling anything. Of each actor the later
-// share counts, for it contains the earlier one:
+// The value that clients read is always: base + all increments − the increments that a later SET
+// had seen. Merging two tables neither loses nor double-counts an increment. For each actor the
+// later share wins, because it includes the earlier share:
 //
 //   one side     base 10   n1 added 3   n2 added 1   14
 //   the other    base 10   n1 added 2   n2 added 5   17
 //   merged       base 10   n1 added 3   n2 added 5   18
 //
-// - SET and DEL write another base. What its writer had seen is marked as `seen` and counts no
-//   more. Of two bases the later one stays.
+// - SET and DEL write a new base. The increments that their writer had seen are marked as `seen`
+//   and stop counting. The later of two bases wins.
 // - The base, the expiry and each share have an origin (origin.ts). A share that is ordered before
 //   a blind base does not count, as in the serial order "INCR, then SET". A share that grew long
 //   after the SET, on the other side of a partition, counts on top of the new base.
-// - A change of the expiry alone leaves the base as it is. Of two the later one stays.
-// - An entry that a copy lacks although its context covers it was dropped there: see
-//   withoutOldActors(). So no merge brings it back.
+// - Changing only the expiry leaves the base unchanged. The later of two expiry changes wins.
+// - If an entry is missing from a copy whose context covers it, that copy has dropped the entry
+//   (see withoutOldActors()), so a merge does not bring it back.
 //
-// This holds under the conflict rule `latest` only, where an object has one sibling. The table is a
-// function of the writes that the context covers, as everything else in an object.
+// Counters work this way only under the conflict rule `latest`, where an object has one sibling.
+// Like everything else in an object, the table is a function of the writes that the context covers.
 //
 // Source: Shapiro, Preguiça, Baquero, Zawirski: "A comprehensive study of Convergent and
 // Commutative Replicated Data Types" (2011), section 3.1.3, the PN-counter; the resets follow
@@ -42,13 +43,15 @@ import type { Counter, CounterOrder, Share, Sibling, StoredObject } from './stor
 import { isStub, STUB_EXPIRY } from './stub.ts';
 import { covers, descends, mergeVectors, type VersionVector } from './version-vector.ts';
 
-/** A longer text is no sum of ours. */
+/** Maximum length of a value that is parsed as an integer. No counter sum is longer. */
 export const INTEGER_BYTES_MAX = 40;
 const INTEGER = /^(0|-?[1-9]\d*)$/;
 const NO_VALUE = Buffer.alloc(0);
 const NO_ORDER: CounterOrder = { baseNode: NO_NODE, expiryOrigin: NO_ORIGIN, expiryNode: NO_NODE };
 
-/** What a write does to the value before: replaces it, changes its expiry only, or adds to it. */
+/**
+ * The effect of a write on the previous value: replace it, change only its expiry, or add to it.
+ */
 export type Effect = 'replace' | 'expire' | bigint;
 
 export interface CountedWrite {
@@ -58,11 +61,14 @@ export interface CountedWrite {
   readonly origin?: Origin | undefined;
   readonly expiresAt: number;
   readonly effect: Effect;
-  /** When the value before had expired, as a hybrid time; undefined if it had not. */
+  /** The hybrid time at which the previous value expired; undefined if it has not expired. */
   readonly expired: HybridTime | undefined;
 }
 
-/** The table of the sibling that the write leaves; `before` is the sibling that it replaces. */
+/**
+ * Returns the counter table of the sibling that the write creates. `before` is the sibling that it
+ * replaces.
+ */
 export function counterAfter(
   before: Sibling | undefined,
   write: CountedWrite,
@@ -103,7 +109,8 @@ function tableAfter(before: Sibling | undefined, write: CountedWrite): Counter |
   const base = before === undefined ? NO_ORIGIN : baseOriginOf(before);
   const shares = withAdded(old.shares, { ...write, effect }, base);
   if (before !== undefined && !before.isTombstone) return { ...old, shares };
-  // Only a new expiry is one: of two nodes that begin to count, the other may have set one.
+  // Advance `expiryTime` only if this write sets an expiry, because another node that concurrently
+  // starts the counter may have set one.
   return { baseTime, hasBase: false, expiryTime: expiresAt === 0 ? expiryTime : time, shares };
 }
 
@@ -111,7 +118,10 @@ function asSeen({ actor, from, last, sum }: Share): Share {
   return { actor, from, last, sum, seen: last, seenSum: sum };
 }
 
-/** `base` is the origin of the base. Increments that it has overwritten must not count again. */
+/**
+ * Returns the shares with the increment added. `base` is the origin of the base; increments that
+ * the base has overwritten must not count again.
+ */
 function withAdded(
   shares: readonly Share[],
   { dot: { actor, counter }, origin, effect }: CountedWrite & { readonly effect: bigint },
@@ -125,7 +135,10 @@ function withAdded(
   return [...others, origin === undefined ? next : { ...next, origin }].sort(byActor);
 }
 
-/** The origin of the write that set the base of a counter, or of any other sibling itself. */
+/**
+ * Returns the origin of the write that set a counter's base, or the sibling's own origin if it has
+ * no counter.
+ */
 export function baseOriginOf(sibling: Sibling): Origin {
   return sibling.origin ?? impliedOrigin(sibling, sibling.counter?.baseTime);
 }
@@ -142,15 +155,18 @@ function counterOrderOf(sibling: Sibling): CounterOrder {
 }
 
 /**
- * The origin of a part of a sibling that stores none. Only the newest write has a known node. The
- * others get the lowest number, so that they never follow a write that was derived from them.
+ * Returns the origin of a component (base or expiry) of a sibling that stores no origins. Only the
+ * node of the newest write is known. Older writes get the lowest node number, so that they are
+ * never ordered after a write derived from them.
  */
 function impliedOrigin(sibling: Sibling, time = sibling.time): Origin {
   if (time === sibling.time) return originOf(sibling);
   return time === 0 ? NO_ORIGIN : { time, node: NO_NODE + 1 };
 }
 
-/** The latest origin of any part of the sibling, which a derived write inherits. */
+/**
+ * Returns the latest origin of any component of the sibling. A derived write inherits this origin.
+ */
 export function newestOriginIn(sibling: Sibling): Origin {
   if (sibling.origin === undefined) return originOf(sibling);
   let newest = laterOrigin(sibling.origin, counterOrderOf(sibling).expiryOrigin);
@@ -165,8 +181,8 @@ function byActor(a: Share, b: Share): number {
 }
 
 /**
- * Drops the shares of actors that have no entry of their own in the context any more, since it is
- * closed: see pruning.ts. Their numbers are part of the base from now on.
+ * Drops the shares of actors whose entries were removed when the context was closed (see
+ * pruning.ts). Their sums become part of the base.
  */
 export function withoutOldActors(sibling: Sibling, context: VersionVector): Sibling {
   const { counter } = sibling;
@@ -197,11 +213,11 @@ export function mergeCounted(a: StoredObject, b: StoredObject): StoredObject {
   return { context, siblings };
 }
 
-/** A sibling taken apart: what it shows is computed from this. */
+/** A sibling decomposed into the components from which its visible value is computed. */
 interface Parts extends CounterOrder {
   readonly dot: Dot;
   readonly time: HybridTime;
-  /** With `time` and `dot`, the place of the sibling in the order of writes. */
+  /** Together with `time` and `dot`, determines the sibling's position in the write order. */
   readonly newestOrigin: Origin;
   /** Whether the sibling stores its origins, which are otherwise implied by its times. */
   readonly hasOrigins: boolean;
@@ -209,7 +225,7 @@ interface Parts extends CounterOrder {
   readonly baseTime: HybridTime;
   /** Undefined if the key was deleted. */
   readonly base: bigint | Buffer | undefined;
-  /** Whether the base was a text that has expired and was stripped (expired-values.ts). */
+  /** Whether the base was a string that expired and was stripped (expired-values.ts). */
   readonly isStripped: boolean;
   readonly deleted: Origin | undefined;
   readonly expiryTime: HybridTime;
@@ -217,7 +233,7 @@ interface Parts extends CounterOrder {
   readonly shares: readonly Share[];
 }
 
-/** What the siblings of `own` bring into a merge with `other`. */
+/** Returns the components that the siblings of `own` contribute to a merge with `other`. */
 function partsOf(own: StoredObject, other: StoredObject): Parts[] {
   return own.siblings.flatMap((sibling) => {
     const { dot, time, expiresAt, counter } = sibling;
@@ -228,11 +244,12 @@ function partsOf(own: StoredObject, other: StoredObject): Parts[] {
         return known?.shares.some((share) => share.actor === actor && share.from === from);
       });
     });
-    // Where the other copy has nothing, it has erased what it knew of.
+    // If the other copy has no siblings, it has purged every write that its context covers.
     const isErased = other.siblings.length === 0 && covers(other.context, dot);
     const origin = baseOriginOf(sibling);
     if (isErased && !shares.some((share) => shareCounts(share, origin))) return [];
-    // If the other copy is closed, the shares that it lacks are part of its base, and so of this.
+    // If the other copy's context is closed, the shares missing from it were folded into its base,
+    // so they are folded into this base too.
     const parts: Parts = {
       dot,
       time,
@@ -279,7 +296,10 @@ export function shareCounts({ last, seen, origin }: Share, base: Origin): boolea
   return origin === undefined || base.node === NO_NODE || compareOrigins(origin, base) >= 0;
 }
 
-/** Whether `context` covers the write that left the sibling, and all that its value counts. */
+/**
+ * Whether `context` covers the write that created the sibling and every increment included in its
+ * value.
+ */
 export function isSeen(sibling: Sibling, context: VersionVector): boolean {
   const base = baseOriginOf(sibling);
   const added = sibling.counter?.shares.filter((share) => shareCounts(share, base)) ?? [];
@@ -311,7 +331,7 @@ function joined(a: Parts, b: Parts): Parts {
   };
 }
 
-/** Any order will do: two bases of the same time were written by clocks that ran equally. */
+/** Breaks the tie between two bases with equal timestamps. Any deterministic order works. */
 function compareBases(a: Parts['base'], b: Parts['base']): number {
   if (typeof a === 'bigint' && typeof b === 'bigint') return a < b ? -1 : a > b ? 1 : 0;
   if (Buffer.isBuffer(a) && Buffer.isBuffer(b)) return Buffer.compare(a, b);
@@ -328,7 +348,10 @@ function unionOf(a: readonly Share[], b: readonly Share[]): readonly Share[] {
   return [...all.values()].sort(byActor);
 }
 
-/** Both are of one actor. If one has begun later, the other was erased before. */
+/**
+ * Merges two shares of the same actor. If one share starts later, the other share was purged before
+ * it started.
+ */
 function laterOf(a: Share, b: Share): Share {
   if (a.from !== b.from) return a.from > b.from ? a : b;
   const { last, sum, origin } = a.last >= b.last ? a : b;

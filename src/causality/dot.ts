@@ -1,8 +1,8 @@
 // A dot identifies one write: (actor, counter). It is never reused.
 //
-// An actor is (node number, incarnation). A node continues as a new actor after every start,
-// because its disk may have lost writes or may be an old copy. A dot of the previous actor would
-// then be taken for one that the node still knows.
+// An actor is (node number, incarnation). A node becomes a new actor on every start, because its
+// disk may have lost writes or may be an old copy. If the node kept its actor, it could reuse a
+// dot, and two different writes would be mistaken for the same write.
 //
 // An actor is stored as one safe integer, because vectors are compared on every request: node
 // number (21 bits) · 2^32 + incarnation (32 bits).
@@ -16,7 +16,7 @@ export type Actor = number & { readonly brand: 'Actor' };
 
 export interface Dot {
   readonly actor: Actor;
-  /** 1, 2, 3 … in the order of the actor's writes. */
+  /** The sequence number of the write among the actor's writes, starting at 1. */
   readonly counter: number;
 }
 
@@ -41,7 +41,7 @@ export function isSameDot(a: Dot, b: Dot): boolean {
   return a.actor === b.actor && a.counter === b.counter;
 }
 
-/** By actor, then by counter. Siblings are stored in this order. */
+/** Orders dots by actor, then by counter. Siblings are stored in this order. */
 export function compareDots(a: Dot, b: Dot): number {
   return a.actor - b.actor || a.counter - b.counter;
 }

@@ -44,7 +44,7 @@ test('intents and integers keep their values', () => {
   }
 });
 
-test('replicas that strip at any time hold what the others hold after stripping', () => {
+test('stripping at any time gives the same result as stripping at the end', () => {
   const replica = fc.nat(2);
   const step = fc.oneof(
     fc.record({ write: replica, expiresAt: fc.constantFrom(0, 500, 2_000) }),
@@ -75,7 +75,7 @@ test('replicas that strip at any time hold what the others hold after stripping'
   fc.assert(property, { numRuns: 200 });
 });
 
-test('a stub and its whole value change neither copy when they meet', () => {
+test('merging a stub with its unstripped value changes neither copy', () => {
   const whole = objectOf('text', 500);
   const stub = stripExpired(whole, HORIZON_MS);
   equal(mergeObjects(whole, stub), whole);
@@ -103,7 +103,7 @@ function liveValuesOf(object: StoredObject): string[] {
   return liveSiblings(object, HORIZON_MS).map(({ value }) => String(value));
 }
 
-test('a counter that was made to last elsewhere does not revive a stub as an empty value', () => {
+test('a counter persisted on another node does not revive a stub as an empty value', () => {
   const { appended, persisted } = textAndCounter();
   const whole = mergeObjects(appended, persisted);
   deepEqual(liveValuesOf(whole), ['5x'], 'the base is from one side and the expiry from the other');

@@ -4,17 +4,18 @@
 //
 //   context a2 b1: a2 "a long value" until 12:00   ──►   context a2 b1: a2 "" until 1970
 //
-// The context stays, so digests do not change and an older copy never comes back. A stub is not a
-// tombstone, so counts of keys do not change either, and it is a valid sibling for every release.
+// The context is kept, so digests do not change and an older copy is never resurrected. A stub is
+// not a tombstone, so key counts do not change either, and every release accepts it as a valid
+// sibling.
 //
-// A stub and the whole sibling with the same dot are the same expired write. A merge keeps the form
-// that its result has already, so neither causes a write or a repair, and stripping commutes with
-// merging. Whichever form a node has, it answers that the value is gone, provided that the horizon
-// lags behind all clocks that nodes go by (node/expiry/expiry-horizon.ts).
+// A stub and the full sibling with the same dot represent the same expired write. A merge keeps
+// whichever form its result already has, so neither form causes a write or a repair, and stripping
+// commutes with merging. With either form a node reports the value as expired, provided that the
+// horizon lags behind every clock that the nodes use (node/expiry/expiry-horizon.ts).
 //
-// Three kinds of values stay until their key is purged. Integers and objects with a counter may be
-// the base of increments that another replica has made. Values that are written with the expiry of
-// a stub are intents of transactions, which are read although they have expired.
+// Three kinds of values are kept until their key is purged. Integers and objects with a counter may
+// be the base of increments made on another replica. Values written with the expiry of a stub are
+// transaction intents, which are read even though they have expired.
 
 import { hasCounter, integerIn } from './counter.ts';
 import type { PlainObject } from './plain-object.ts';
@@ -23,7 +24,10 @@ import { STUB_EXPIRY } from './stub.ts';
 
 const NO_VALUE = Buffer.alloc(0);
 
-/** The earliest time at which stripExpired() changes the object; Infinity if there is none. */
+/**
+ * Returns the earliest horizon at which stripExpired() would change the object, or Infinity if it
+ * never would.
+ */
 export function firstStrippableMs(object: StoredObject): number {
   if (hasCounter(object)) return Number.POSITIVE_INFINITY;
   return Math.min(...object.siblings.filter(isStrippable).map(({ expiresAt }) => expiresAt));
@@ -40,8 +44,9 @@ export function stripExpired(object: StoredObject, horizonMs: number): StoredObj
 }
 
 /**
- * The same as stripExpired() on bytes, for an object without origins and counter whose only sibling
- * is strippable. Its version ends with the expiry, which is followed by the length of the value.
+ * Byte-level equivalent of stripExpired() for an object that has no origins, no counter and a
+ * single strippable sibling. The encoded version ends with the expiry, which is followed by the
+ * value length.
  */
 export function encodePlainStub({ bytes, from, versionEnd, expiresAt }: PlainObject): Buffer {
   let length = versionEnd - from;

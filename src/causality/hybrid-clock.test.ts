@@ -5,20 +5,20 @@ import { MAX_AHEAD_MS, millisOf, observe, tick } from './hybrid-clock.ts';
 
 const NOW = 1_800_000_000_000;
 
-test('a tick follows the wall clock, and counts while that stands still', () => {
+test('a tick follows the wall clock, and increments the counter while the clock stalls', () => {
   const first = tick(0, NOW);
   assert.equal(millisOf(first), NOW);
   assert.equal(tick(first, NOW), first + 1);
   assert.equal(millisOf(tick(first, NOW + 5)), NOW + 5);
 });
 
-test('a wall clock that was set back does not take time back', () => {
+test('hybrid time does not go backwards when the wall clock is set back', () => {
   const before = tick(0, NOW);
   assert.equal(tick(before, NOW - 3_600_000), before + 1);
   assert.equal(observe(before, 0, NOW - 3_600_000), before);
 });
 
-test('more events than fit into a millisecond carry into the next', () => {
+test('a counter overflow carries into the next millisecond', () => {
   let time = tick(0, NOW);
   for (let i = 0; i < 3_000; i++) time = tick(time, NOW);
   assert.equal(millisOf(time), NOW + 1);
@@ -35,13 +35,13 @@ test('a peer with a broken clock pulls us at most MAX_AHEAD_MS ahead', () => {
   assert.equal(millisOf(observe(tick(0, NOW), broken, NOW)), NOW + MAX_AHEAD_MS);
 });
 
-test('a write is later than the write of the peer whose message came before it', () => {
+test("a write is ordered after a peer's write whose message was received earlier", () => {
   const theirs = tick(0, NOW + 250);
   const ours = tick(observe(tick(0, NOW), theirs, NOW), NOW + 1);
   assert.ok(ours > theirs);
 });
 
-test('between nodes with skewed clocks: monotone, causal, and bounded by the skew', () => {
+test('with skewed clocks, hybrid time is monotonic, causal and bounded by the skew', () => {
   const skewMs = MAX_AHEAD_MS - 1_000;
   const steps = fc.array(fc.record({ from: fc.nat(3), to: fc.nat(3), passMs: fc.nat(20) }), {
     minLength: 1,

@@ -19,31 +19,35 @@ import { assert } from '../base/assert.ts';
 export type HybridTime = number;
 
 /**
- * A clock kept by NTP is off by milliseconds, and that of a resumed virtual machine by seconds
- * until it is corrected. An error of a minute is a fault. If we followed it further, our own writes
- * would carry the wrong time and win over correctly timed writes for that long.
+ * Maximum distance by which a peer can pull hybrid time ahead of the local wall clock. An
+ * NTP-synchronized clock is off by milliseconds, and a resumed virtual machine by seconds until it
+ * is corrected; a minute indicates a fault. If this node followed a faulty clock further, its
+ * writes would carry the wrong time and win over correctly timed writes for that long.
  */
 export const MAX_AHEAD_MS = 60_000;
 
 const EVENTS_PER_MS = 2048;
 const MILLIS_MAX = 2 ** 42 - 1;
 
-/** The time of a new event: greater than `previous`, and not before the wall clock. */
+/** Returns the time of a new event: greater than `previous`, and not before the wall clock. */
 export function tick(previous: HybridTime, wallMs: number): HybridTime {
   return Math.max(previous + 1, fromMillis(wallMs));
 }
 
-/** Our time after receiving a message with the time `remote`. It never goes back. */
+/**
+ * Returns the local time after receiving a message with the time `remote`. The result is never less
+ * than `previous`.
+ */
 export function observe(previous: HybridTime, remote: HybridTime, wallMs: number): HybridTime {
   return Math.max(previous, Math.min(remote, fromMillis(wallMs + MAX_AHEAD_MS)));
 }
 
-/** Milliseconds since 1970. */
+/** Converts a hybrid time to milliseconds since 1970. */
 export function millisOf(time: HybridTime): number {
   return Math.floor(time / EVENTS_PER_MS);
 }
 
-/** The first hybrid time of a millisecond. */
+/** Returns the first hybrid time within the given millisecond. */
 export function fromMillis(wallMs: number): HybridTime {
   const millis = Math.floor(wallMs);
   assert(millis >= 0 && millis <= MILLIS_MAX, 'the wall clock is between 1970 and 2109');

@@ -40,7 +40,9 @@ const anyFacts = fc.record({
 
 const anyActor = fc.tuple(fc.nat(2 ** 21 - 1), fc.nat(2 ** 32 - 1)).map(([n, i]) => actorOf(n, i));
 
-/** Any valid object: its siblings are covered by the context and in ascending order of dots. */
+/**
+ * Generates arbitrary valid objects, whose siblings are covered by the context and sorted by dot.
+ */
 const anyObject: fc.Arbitrary<StoredObject> = fc
   .uniqueArray(fc.tuple(anyActor, fc.maxSafeInteger(), fc.array(anyFacts, { maxLength: 3 })), {
     selector: ([actor]) => actor,
@@ -64,12 +66,12 @@ const anyObject: fc.Arbitrary<StoredObject> = fc
     return { context: writers.map(({ actor, counter }) => ({ actor, counter })), siblings };
   });
 
-test('the worked example of the header', () => {
+test('the example in the file header encodes and decodes as documented', () => {
   assert.equal(encodeObject(oneSibling()).toString('hex'), EXAMPLE);
   assert.deepEqual(decodeObject(Buffer.from(EXAMPLE, 'hex')), oneSibling());
 });
 
-test('any object is equal after encoding and decoding', () => {
+test('any object survives an encode/decode round trip', () => {
   fc.assert(
     fc.property(anyObject, (object) => {
       assert.deepEqual(decodeObject(encodeObject(object)), object);
@@ -102,7 +104,7 @@ test('an object starts with its version', () => {
   );
 });
 
-test('values are views of the bytes, encoded objects are not views of each other', () => {
+test('decoded values share memory with the input, but encoded objects share none', () => {
   const bytes = encodeObject(oneSibling());
   encodeObject(oneSibling({ value: Buffer.from('other') }));
   assert.equal(bytes.toString('hex'), EXAMPLE);
@@ -110,7 +112,7 @@ test('values are views of the bytes, encoded objects are not views of each other
   assert.equal(decodeObject(bytes).siblings[0]!.value.toString(), 'ho');
 });
 
-test('one writer costs at most 32 bytes beside the value, even on a busy node with expiry', () => {
+test('one writer adds at most 32 bytes to the value, even on a busy node with expiry', () => {
   const dot = { actor: actorOf(9_999, 20), counter: 10 ** 12 };
   const facts = { dot, expiresAt: NOW, value: Buffer.alloc(1_000) };
   const busy = { ...oneSibling(facts), context: [dot] };
@@ -154,7 +156,7 @@ const MALFORMED = [
 ] as const;
 
 for (const [name, hex, why] of MALFORMED) {
-  test(`decoding refuses: ${name}`, () => {
+  test(`decoding rejects ${name}`, () => {
     assert.throws(
       () => decodeObject(Buffer.from(hex.replaceAll(' ', ''), 'hex')),
       (error) => hasCode(error, 'BAD_BYTES') && why.test(error.message),
@@ -175,7 +177,7 @@ function decodesSoundlyOrNot(bytes: Buffer): 'sound' | 'refused' {
   return 'sound';
 }
 
-test('random bytes are refused or decode to a sound object', () => {
+test('random bytes are rejected or decode to a valid object', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), fc.boolean(), (bytes, hasFormat) => {
       decodesSoundlyOrNot(Buffer.from(hasFormat ? [1, ...bytes] : bytes));
@@ -184,7 +186,7 @@ test('random bytes are refused or decode to a sound object', () => {
   );
 });
 
-test('flipped bits are refused or decode to a sound object; cut bytes are refused', () => {
+test('flipped bits are rejected or decode to a valid object; truncation is rejected', () => {
   fc.assert(
     fc.property(anyObject, fc.nat(), fc.nat(), (object, bit, cut) => {
       const bytes = encodeObject(object);
@@ -198,7 +200,7 @@ test('flipped bits are refused or decode to a sound object; cut bytes are refuse
   );
 });
 
-test('mutated objects are refused or decode to a sound one', () => {
+test('mutated objects are rejected or decode to a valid object', () => {
   const dots = [actorOf(5, 1), actorOf(9, 2)].map((actor) => ({ actor, counter: 300 }));
   const [one, two] = dots.map((dot) => oneSibling({ dot }).siblings[0]!);
   const samples = [
@@ -214,7 +216,7 @@ test('mutated objects are refused or decode to a sound one', () => {
   );
 });
 
-test('encoding refuses what must not reach a disk', () => {
+test('encoding rejects invalid objects before they reach the disk', () => {
   assert.throws(() => encodeObject(oneSibling({ isTombstone: true })), /tombstone/);
   assert.throws(() => encodeObject({ ...oneSibling(), context: [] }), /covers/);
   const future = { actor: actorOf(5, 1), counter: 301 };

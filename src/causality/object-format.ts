@@ -16,7 +16,8 @@
 //   raw     the values, in the same order
 //   counter formats 2 and 4 only: for each sibling what the nodes have added (counter-format.ts)
 //
-// The object with one value "hi", written as 300 by actor (5, 1) at 1,800,000,000,000 ms:
+// Example: an object with the single value "hi", written with counter 300 by actor (5, 1) at
+// 1,800,000,000,000 ms:
 //
 //   01                        format
 //   01  05 01 ac 02           context: one entry, actor (5, 1), counter 300
@@ -26,9 +27,9 @@
 //   02                        the value has two bytes
 //   68 69                     "hi"
 //
-// Overhead beside the values: 18 to 23 bytes with one writer (7 of them for the time, 1 to 5 for
-// the counter), about 6 for each further writer and about 11 for each further sibling. The time has
-// a fixed length, because as a varint it would take 8 bytes and three times as long to process.
+// Overhead in addition to the values: 18 to 23 bytes with one writer (7 for the time, 1 to 5 for
+// the counter), about 6 bytes per additional writer and about 11 per additional sibling. The time
+// has a fixed length, because as a varint it would take 8 bytes and three times as long to process.
 //
 // Invariant: every decoded object is valid. The format cannot express a sibling that the context
 // does not cover, or a tombstone with a value.
@@ -64,7 +65,8 @@ export function encodeObject(object: StoredObject): Buffer {
   const front = scratch.view();
   let size = front.length;
   for (const sibling of object.siblings) size += sibling.value.length;
-  // From the buffer pool: this takes 0.07 µs, and separate memory (allocUnsafeSlow) 1 µs.
+  // Allocates from the buffer pool, which takes 0.07 µs versus 1 µs for separate memory
+  // (allocUnsafeSlow).
   const bytes = Buffer.allocUnsafe(size);
   bytes.set(front, 0);
   let at = front.length;
@@ -78,7 +80,10 @@ export function encodeObject(object: StoredObject): Buffer {
   return Buffer.concat([bytes, scratch.view()]);
 }
 
-/** The values are views of `bytes`. Throws BAD_BYTES unless `bytes` is exactly one object. */
+/**
+ * Decodes an object whose values are views of `bytes`. Throws BAD_BYTES unless `bytes` is exactly
+ * one object.
+ */
 export function decodeObject(bytes: Buffer): StoredObject {
   const r = new ByteReader(bytes);
   const object = readObject(r);
@@ -92,7 +97,10 @@ export function writeObject(w: ByteWriter, object: StoredObject): void {
   if (hasCounter(object)) for (const sibling of object.siblings) writeCounter(w, sibling);
 }
 
-/** The values are views of the reader's buffer. Throws BAD_BYTES. */
+/**
+ * Reads an object whose values are views of the reader's buffer. Throws BAD_BYTES if the input is
+ * malformed.
+ */
 export function readObject(r: ByteReader): StoredObject {
   const format = r.u8();
   const { context, siblings: facts } = readAfterFormat(r, format);
@@ -116,7 +124,10 @@ export function writeVersion(w: ByteWriter, version: ObjectVersion): void {
   for (const sibling of version.siblings) writeFacts(w, version.context, sibling);
 }
 
-/** The oldest format that can express the object, so that earlier releases read what they can. */
+/**
+ * Returns the oldest format that can express the object, so that earlier releases can read as many
+ * objects as possible.
+ */
 function formatOf(version: ObjectVersion): number {
   if (hasOrigins(version)) return hasCounter(version) ? COUNTED_ORIGIN_FORMAT : ORIGIN_FORMAT;
   return hasCounter(version) ? COUNTED_FORMAT : FORMAT;
@@ -132,7 +143,7 @@ export function isCountedFormat(format: number): boolean {
   return format === COUNTED_FORMAT || format === COUNTED_ORIGIN_FORMAT;
 }
 
-/** The greatest flags that a sibling may have in this format. */
+/** Returns the highest flags value that a sibling may have in this format. */
 export function flagsMaxOf(format: number): number {
   return TOMBSTONE | EXPIRES | (format < ORIGIN_FORMAT ? 0 : DERIVED | BLIND_DELETE);
 }

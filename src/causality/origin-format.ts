@@ -16,7 +16,10 @@ export function writeOrigin(w: ByteWriter, { time, node }: Origin, siblingTime: 
   w.varint(node);
 }
 
-/** Throws BAD_BYTES. */
+/**
+ * Reads an origin, which is encoded relative to `siblingTime`. Throws BAD_BYTES if the input is
+ * malformed.
+ */
 export function readOrigin(r: ByteReader, siblingTime: HybridTime): Origin {
   const [distance, node] = [r.varint(), r.varint()];
   if (distance > siblingTime) throw badBytes('an origin is before 1970');

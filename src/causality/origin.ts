@@ -3,9 +3,9 @@
 // computed by the leader from the version that it read. If both were ordered by their own times, a
 // derived write could overwrite an acknowledged SET that it never saw.
 //
-// So every write has an origin, and writes are ordered by origin first, then by time and dot. A
-// blind write is its own origin. A derived write inherits the origin of the version that it read,
-// which places it directly after that version, and before every blind write that follows:
+// Every write therefore has an origin, and writes are ordered by origin first, then by time and
+// dot. A blind write is its own origin. A derived write inherits the origin of the version that it
+// read, which places it directly after that version and before every later blind write:
 //
 //   SET k old     time 10, origin 10
 //   SET k new     time 20, origin 20      wins, as in the serial order "EXPIRE, then SET"
@@ -24,7 +24,9 @@ import { type Dot, nodeNumberOf } from './dot.ts';
 import { fromMillis, type HybridTime } from './hybrid-clock.ts';
 
 export interface Origin {
-  /** Never later than the time of the write that has this origin. */
+  /**
+   * The time of the origin, which is never later than the time of the write that has this origin.
+   */
   readonly time: HybridTime;
   /**
    * The number of the node that coordinated the blind write, which breaks ties as its dot does.
@@ -36,19 +38,20 @@ export interface Origin {
 export interface Ordered {
   readonly dot: Dot;
   readonly time: HybridTime;
-  /** Undefined for a blind write. */
+  /** The inherited origin of a derived write; undefined for a blind write. */
   readonly origin?: Origin | undefined;
 }
 
-/** No member has this number. */
+/** A node number that is never assigned to a member. */
 export const NO_NODE = 0;
 
-/** Precedes every write. */
+/** The origin that precedes every write. */
 export const NO_ORIGIN: Origin = { time: 0, node: NO_NODE };
 
 /**
- * A write of the largest value has 11 seconds to be acknowledged. The rest allows for a hybrid
- * clock that has not yet caught up with the others.
+ * The period in which a derived write yields to a concurrent blind write. A write of the largest
+ * value has 11 seconds to be acknowledged; the remainder allows for a hybrid clock that lags behind
+ * other nodes.
  */
 export const RACE_WINDOW_MS = 15_000;
 
@@ -64,14 +67,15 @@ export function laterOrigin(a: Origin, b: Origin): Origin {
   return compareOrigins(a, b) >= 0 ? a : b;
 }
 
-/** The origin that follows all writes up to `time`, and precedes all later blind writes. */
+/** Returns the origin that follows all writes up to `time` and precedes all later blind writes. */
 export function originAfter(time: HybridTime): Origin {
   return { time: time + 1, node: NO_NODE };
 }
 
 /**
- * The origin of a write at `time` that was derived from a version with the origin `inherited`.
- * `nowMs` is the wall-clock time of the cluster, because `time` may be from a clock that is ahead.
+ * Returns the origin of a write at `time` that was derived from a version with the origin
+ * `inherited`. `nowMs` is the cluster time, which is needed because `time` may come from a clock
+ * that is ahead.
  */
 export function derivedOrigin(inherited: Origin, time: HybridTime, nowMs: number): Origin {
   const windowStart = Math.min(time, fromMillis(nowMs)) - fromMillis(RACE_WINDOW_MS);

@@ -1,4 +1,5 @@
-// Compares the functions on bytes with those on decoded objects, on random histories of one key.
+// Compares the byte-level functions with their counterparts for decoded objects, using random
+// histories of one key.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -44,12 +45,12 @@ interface Step {
     | 'cut';
   readonly at: number;
   readonly from: number;
-  /** Only a few, so that clocks stand still and go back. */
+  /** A timestamp from a small range, so that clocks stall and go backwards. */
   readonly time: number;
   readonly valueLength: number;
 }
 
-/** Numbers around which all numbers of a history lie, so that varints of every length occur. */
+/** Base values for the numbers in a history, chosen so that varints of every length occur. */
 interface Scale {
   readonly counter: number;
   readonly incarnation: number;
@@ -74,7 +75,7 @@ const anyStep: fc.Arbitrary<Step> = fc.record({
 const anySteps = fc
   .tuple(fc.array(anyStep, { maxLength: 40, size: 'max' }), fc.nat(9))
   .map(([steps, n]): Step[] => {
-    // Once a context was cut, it stays so. One history in ten is enough.
+    // A cut context stays cut, so only one history in ten includes a cut.
     if (n > 0 || steps.length === 0) return steps;
     return steps.with(steps.length >> 1, { ...steps[0]!, kind: 'cut' });
   });
@@ -90,7 +91,7 @@ const RULES = [
   { name: 'latest', resolved: (object: StoredObject) => keepLatest(object) },
 ] as const;
 
-/** The objects of all replicas after every step. */
+/** Runs the steps and returns the replicas and the affected object after each step. */
 function run(steps: readonly Step[], scale: Scale, { resolved }: (typeof RULES)[number]) {
   const replicas = NUMBERS.map((number) => ({
     object: EMPTY_OBJECT,
@@ -131,18 +132,18 @@ function run(steps: readonly Step[], scale: Scale, { resolved }: (typeof RULES)[
   return { states, replicas };
 }
 
-/** What PlainObject.read() promises to take. */
+/** Whether PlainObject.read() is specified to accept the object. */
 function isPlain({ context, siblings }: StoredObject): boolean {
   return siblings.length === 1 && cutOf(context) === 0 && context.length <= 16;
 }
 
-/** Reads the object from the middle of other bytes. */
+/** Reads the object from the middle of a padded buffer. */
 function read(target: PlainObject, bytes: Buffer): boolean {
   const around = Buffer.alloc(20, 0xee);
   return target.read(Buffer.concat([around, bytes, around]), around.length, bytes.length);
 }
 
-/** Likewise, but throws if it uses one of the other bytes. */
+/** Like read(), but throws if the reader accesses a padding byte. */
 function readGuarded(target: PlainObject, bytes: Buffer): boolean {
   const around = Buffer.alloc(20, 0x01);
   const guarded = new Proxy(Buffer.concat([around, bytes, around]), {
@@ -158,7 +159,10 @@ function readGuarded(target: PlainObject, bytes: Buffer): boolean {
 const before = new PlainObject();
 const other = new PlainObject();
 
-/** The bytes that writeSuccessor writes, or undefined. It must not write anywhere else. */
+/**
+ * Returns the bytes that writeSuccessor() writes, or undefined if it declines. Asserts that it
+ * writes nothing outside its range.
+ */
 function successor(known: PlainObject | undefined, put: PlainPut): Buffer | undefined {
   const bytesMax = successorBytesMax(known, put);
   const target = Buffer.alloc(bytesMax + 20, 0xee);
@@ -176,20 +180,23 @@ function putOf({ actor, counter }: Dot, time: number, value: Buffer, expiresAt =
   return { isDelete: false, actor, counter, time, expiresAt, ...span };
 }
 
-/** What encodes to the object after the put, according to siblings.ts. */
+/** Returns the expected encoding of the object after the put, computed with siblings.ts. */
 function succeeded(known: StoredObject, dot: Dot, time: number, value: Buffer, expiresAt = 0) {
   const sibling = { dot, time, expiresAt, isTombstone: false, value };
   return encodeObject(writeSibling(known, known.context, sibling));
 }
 
-/** Whether the context knows another incarnation of the node that writes, or two of any node. */
+/**
+ * Whether the context contains another incarnation of the writing node, or two incarnations of any
+ * node.
+ */
 function hasSeveralIncarnations({ context }: StoredObject, { actor }: Dot): boolean {
   const node = nodeNumberOf(actor);
   const isOther = (each: Dot) => nodeNumberOf(each.actor) === node && each.actor !== actor;
   return hasEarlierIncarnations(context) || context.some(isOther);
 }
 
-test('a put over a counter has the bytes of successorOf, or is declined', () => {
+test('a put over a counter encodes the same as successorOf, or is declined', () => {
   const anyWrite = fc.record({
     at: fc.nat(1),
     kind: fc.constantFrom('put', 'put', 'add', 'derived add', 'merge'),
@@ -225,7 +232,7 @@ test('a put over a counter has the bytes of successorOf, or is declined', () => 
 });
 
 for (const rule of RULES) {
-  test(`rule ${rule.name}: an object is read as decodeObject does`, () => {
+  test(`rule ${rule.name}: PlainObject.read agrees with decodeObject`, () => {
     let plain = 0;
     let all = 0;
     const property = fc.property(anySteps, anyScale, (steps, scale) => {
@@ -242,7 +249,7 @@ for (const rule of RULES) {
     assert.ok(plain > all / 2, `${plain} of ${all} objects were plain`);
   });
 
-  test(`rule ${rule.name}: a successor has the bytes of writeSibling`, () => {
+  test(`rule ${rule.name}: writeSuccessor agrees with writeSibling`, () => {
     let plain = 0;
     let all = 0;
     const value = fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(bytes));
@@ -265,7 +272,7 @@ for (const rule of RULES) {
     assert.ok(plain > all / 2, `${plain} of ${all} successors were plain`);
   });
 
-  test(`rule ${rule.name}: a tombstone has the bytes of a blind delete`, () => {
+  test(`rule ${rule.name}: a tombstone encodes the same as a blind delete`, () => {
     let count = 0;
     const origins = fc.option(fc.record({ age: fc.nat(5), node: fc.constantFrom(0, ...NUMBERS) }));
     const property = fc.property(anySteps, anyScale, fc.nat(12), origins, (steps, scale, t, o) => {
@@ -289,7 +296,7 @@ for (const rule of RULES) {
     assert.ok(count > 100, `${count} tombstones`);
   });
 
-  test(`rule ${rule.name}: an absent key is succeeded and replaced as its watermark is`, () => {
+  test(`rule ${rule.name}: an absent key behaves like its purge watermark`, () => {
     const seen = { successors: 0, replaced: 0, kept: 0 };
     const property = fc.property(anySteps, anyScale, fc.nat(), (steps, scale, n) => {
       const { replicas, states } = run(steps, scale, rule);
@@ -312,7 +319,7 @@ for (const rule of RULES) {
     assert.ok(Math.min(...Object.values(seen)) > 20, JSON.stringify(seen));
   });
 
-  test(`rule ${rule.name}: a copy is replaced if mergeObjects returns the other one`, () => {
+  test(`rule ${rule.name}: isReplacedBy agrees with mergeObjects`, () => {
     let replaced = 0;
     let all = 0;
     const property = fc.property(anySteps, anyScale, fc.nat(), (steps, scale, n) => {
@@ -325,7 +332,7 @@ for (const rule of RULES) {
         const isReplaced = isReplacedBy(before, other);
         if (isReplaced) assert.deepEqual(merged, theirBytes);
         else if (merged.equals(theirBytes)) {
-          // Only what a closed entry covers is left to the general code.
+          // The fast path defers to the general code only if an actor is covered by a closed entry.
           const actors = theirs.context.map(({ actor }) => actor);
           assert.ok(ours.context.some(({ actor }) => !actors.includes(actor)));
         }
@@ -356,7 +363,7 @@ const entries = (count: number) => {
   return Array.from({ length: count }, (_, i) => ({ actor: actorOf(i + 1, 1), counter: 9 }));
 };
 
-/** An object whose sibling was written by the actor of one of the entries. */
+/** Returns an object whose sibling was written by the actor of one of the context entries. */
 function written(context: VersionVector, n = 0): StoredObject {
   const value = Buffer.from('v');
   const { actor, counter } = context[n % context.length]!;
@@ -365,7 +372,7 @@ function written(context: VersionVector, n = 0): StoredObject {
   return { context, siblings: [sibling] };
 }
 
-/** Objects that fit together by chance only, as after a fault. */
+/** Generates objects that need not be consistent with each other, as can happen after a fault. */
 const anyPlainObject: fc.Arbitrary<StoredObject> = fc
   .tuple(
     fc.array(fc.record({ counter: fc.nat(3), isClosed: fc.boolean() }), { minLength: 3 }),
@@ -380,7 +387,7 @@ const anyPlainObject: fc.Arbitrary<StoredObject> = fc
     return written(context.length === 0 ? entries(1) : context, n);
   });
 
-test('a copy is replaced only if mergeObjects says so, even if a write is missing in both', () => {
+test('isReplacedBy agrees with mergeObjects even if a write is missing from both copies', () => {
   const property = fc.property(anyPlainObject, anyPlainObject, (ours, theirs) => {
     assert.ok(read(before, encodeObject(ours)) && read(other, encodeObject(theirs)));
     const isReplaced = encodeObject(mergeObjects(ours, theirs)).equals(encodeObject(theirs));
@@ -389,7 +396,7 @@ test('a copy is replaced only if mergeObjects says so, even if a write is missin
   fc.assert(property, { numRuns: 5_000 });
 });
 
-test('a context of up to 16 entries is plain, and so is that of each successor', () => {
+test('the fast path accepts contexts and successors of up to 16 entries', () => {
   assert.ok(!read(before, encodeObject(written(entries(17)))));
   const longest = written(entries(16));
   assert.ok(read(before, encodeObject(longest)));
@@ -402,14 +409,14 @@ test('a context of up to 16 entries is plain, and so is that of each successor',
   );
 });
 
-test('a write that the object already knows has no plain successor', () => {
+test('writeSuccessor declines a write that the context already covers', () => {
   assert.ok(read(before, encodeObject(written(entries(2)))));
   const [dot] = entries(1) as [Dot];
   assert.equal(successor(before, putOf(dot, 5, NO_VALUE)), undefined);
   assert.ok(successor(before, putOf({ ...dot, counter: 10 }, 5, NO_VALUE)));
 });
 
-test('the time after the last one has no plain successor', () => {
+test('writeSuccessor declines an object with the maximum timestamp', () => {
   const object = written(entries(1));
   const time = Number.MAX_SAFE_INTEGER;
   const last = { ...object, siblings: [{ ...object.siblings[0]!, time }] };
@@ -420,7 +427,7 @@ test('the time after the last one has no plain successor', () => {
   );
 });
 
-test('mutated objects are refused, or read as decodeObject does', () => {
+test('mutated objects are rejected, or read the same as by decodeObject', () => {
   const history: Step[] = (['put', 'put', 'crash', 'put', 'close', 'expiring put'] as const).map(
     (kind, i) => ({ kind, at: i % 3 === 2 ? 0 : i % 3, from: 0, time: i, valueLength: 30 }),
   );
@@ -434,7 +441,7 @@ test('mutated objects are refused, or read as decodeObject does', () => {
     const isRead = readGuarded(before, bytes);
     assert.equal(read(before, bytes), isRead);
     const object = decoded(bytes);
-    // Bytes that decode to an object need not be those that it is encoded as.
+    // Bytes that decode to an object are not necessarily its canonical encoding.
     const isSound = object !== undefined && encodeObject(object).equals(bytes);
     assert.equal(isRead, isSound && isPlain(object));
     if (!isRead || object === undefined) return;

@@ -1,10 +1,10 @@
-// Reads, succeeds and compares encoded objects without decoding them. Nearly all objects have one
-// sibling and a short context, and nearly all writes replace that sibling. For these, the functions
-// here give the same bytes as object-format.ts and siblings.ts, in a sixth of the time, because
-// they create no objects: a request would otherwise cost a dozen of them. Whenever something is out
-// of the ordinary, they decline, and the caller decodes the objects.
+// Fast path that reads, overwrites and compares encoded objects without decoding them. Nearly all
+// objects have one sibling and a short context, and nearly all writes replace that sibling. In
+// these cases the functions here produce the same bytes as object-format.ts and siblings.ts in a
+// sixth of the time, because they avoid about a dozen allocations per request. In any unusual case
+// they decline, and the caller decodes the objects.
 //
-// What is taken for granted, as everywhere: copies with equal contexts have equal siblings.
+// Assumption, as everywhere in the store: copies with equal contexts have equal siblings.
 
 import { assert } from '../base/assert.ts';
 import type { ByteSpan } from '../base/bytes.ts';
@@ -33,44 +33,64 @@ import {
 import { hasEarlierIncarnations } from './pruning.ts';
 import { CLOSED, CUT, type VersionVector } from './version-vector.ts';
 
-/** A longer context needs nodes that crashed often, and its comparison takes time anyway. */
+/**
+ * Maximum number of context entries on the fast path. Longer contexts occur only after many node
+ * crashes, and are slow to compare anyway.
+ */
 const ENTRIES_MAX = 16;
-/** The format comes first, then the context: the number of entries, as one byte, and these. */
+/**
+ * Layout of an object: the format byte, then the context (a one-byte entry count followed by the
+ * entries).
+ */
 const CONTEXT_FROM = 1;
 const ENTRIES_FROM = 2;
-/** The most bytes of an entry: node number with its mark, incarnation and counter. */
+/** Maximum size of a context entry: node number with its closed mark, incarnation and counter. */
 const ENTRY_BYTES_MAX = 4 + 5 + 8;
-/** Number of siblings, flags, entry, distance from its counter, time, expiry, length of value. */
+/**
+ * Maximum size of the fields after the context: sibling count, flags, entry index, distance from
+ * the entry's counter, time, expiry and value length.
+ */
 const AFTER_CONTEXT_BYTES_MAX = 1 + 1 + 1 + 1 + 7 + 8 + 8;
-/** The built-in copy costs 20 to 40 ns however short the bytes are. A loop is faster up to here. */
+/**
+ * Maximum length that is copied with a loop. Up to this length a loop is faster than Buffer.copy(),
+ * which has a fixed cost of 20 to 40 ns.
+ */
 const LOOP_BYTES_MAX = 24;
 const NOTHING: Buffer = Buffer.alloc(0);
 const MALFORMED = -1;
 
-/** A view of an encoded object that has exactly one sibling. One instance is reused for many. */
+/**
+ * A view of an encoded object that has exactly one sibling. One instance is reused for many
+ * objects.
+ */
 export class PlainObject {
-  /** The whole encoded object. */
+  /** The buffer that contains the encoded object, at `from` with `length` bytes. */
   bytes: Buffer = NOTHING;
   from = 0;
   length = 0;
-  /** Offset in `bytes` where the version ends. The length of the value comes next. */
+  /** Offset in `bytes` at which the version ends and the value length follows. */
   versionEnd = 0;
-  /** Offset in `bytes`. */
+  /** Offset of the value in `bytes`. */
   valueFrom = 0;
-  /** 0 for a tombstone. */
+  /** Length of the value in bytes; 0 for a tombstone. */
   valueLength = 0;
   time: HybridTime = 0;
   expiresAt = 0;
   isTombstone = false;
-  /** Whether the table of a counter follows the value. */
+  /** Whether a counter table follows the value. */
   isCounted = false;
   /** Whether the sibling stores an origin (origin.ts). */
   hasOrigins = false;
-  /** The origin of a derived write. `originTime` is −1 for a blind write, which is its own. */
+  /**
+   * The origin of a derived write. `originTime` is −1 for a blind write, which is its own origin.
+   */
   originTime = -1;
   originNode = 0;
 
-  /** The entries of the context; the offsets, in `bytes`, have one more for the end. */
+  /**
+   * The context entries. `offsets` holds their positions in `bytes`, plus one extra element for the
+   * end of the context.
+   */
   entryCount = 0;
   readonly actors = new Float64Array(ENTRIES_MAX);
   readonly counters = new Float64Array(ENTRIES_MAX);
@@ -82,22 +102,22 @@ export class PlainObject {
   dotActor = 0;
   dotCounter = 0;
 
-  /** Offset of what is read next. */
+  /** Offset of the next byte to read. */
   #at = 0;
 
   /** Holds the bytes of the context after readAbsent(). */
   #ownBytes: Buffer | undefined;
 
-  /** Points `span` at the context, as writeVector() has written it. */
+  /** Points `span` at the encoded context, which is in the format of writeVector(). */
   pointAtContext(span: ByteSpan): void {
     const from = this.from + CONTEXT_FROM;
     span.pointAt(this.bytes, from, (this.offsets[this.entryCount] as number) - from);
   }
 
   /**
-   * Points at the object. Returns false if it has not exactly one sibling or needs the general
-   * code: if the context was cut or has more than 16 entries, or if anything is malformed. The
-   * fields are then meaningless.
+   * Points this view at an encoded object. Returns false if the object needs the general code: it
+   * does not have exactly one sibling, its context was cut or has more than 16 entries, or it is
+   * malformed. The fields are then meaningless.
    */
   read(bytes: Buffer, from: number, length: number): boolean {
     if (this.bytes !== bytes) this.bytes = bytes;
@@ -143,8 +163,9 @@ export class PlainObject {
   }
 
   /**
-   * Whether the table of the counter is as a blind put leaves it (counter-format.ts): the put is
-   * the base, and has seen every share. The next blind put then leaves the same bytes.
+   * Whether the counter table is in the state that a blind put leaves (counter-format.ts): the put
+   * is the base and has seen every share. Another blind put then leaves the table's bytes
+   * unchanged.
    */
   hasSettledCounter(): boolean {
     if (this.hasOrigins) return false;
@@ -154,7 +175,7 @@ export class PlainObject {
     if (head < 2 || head % 2 !== 0) return false;
     if (this.#varint(end) !== 1 || this.#varint(end) !== 1) return false;
     for (let shares = head / 2 - 1; shares > 0; shares--) {
-      // The node, its incarnation and its first dot.
+      // Skip the share's node number, incarnation and first dot.
       for (let i = 0; i < 3; i++) if (this.#varint(end) < 0) return false;
       const span = this.#varint(end);
       const sum = this.#varint(end);
@@ -182,7 +203,7 @@ export class PlainObject {
       const isClosed = first >= CLOSED;
       const node = isClosed ? first - CLOSED : first;
       if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) return false;
-      // The actor 0 is the cut.
+      // Actor 0 marks a cut context.
       if (node === 0 && incarnation === 0) return false;
       if (isClosed) this.closedEntries |= 1 << i;
       else if (counter === 0) return false;
@@ -263,8 +284,9 @@ export class PlainObject {
   }
 
   /**
-   * MALFORMED if the varint does not end before `end`, or is not the one that a ByteWriter writes:
-   * the bytes are copied into other objects, and equal objects have equal bytes.
+   * Reads a varint. Returns MALFORMED if it does not end before `end` or is not in the canonical
+   * form that ByteWriter writes, because the bytes are copied into other objects and equal objects
+   * must have equal bytes.
    */
   #varint(end: number): number {
     const at = this.#at;
@@ -277,7 +299,8 @@ export class PlainObject {
   #longVarint(first: number, end: number): number {
     const { bytes } = this;
     let at = this.#at;
-    // The lower 28 bits and the upper 25 bits are small integers, which a double is not.
+    // Accumulate the lower 28 and upper 25 bits separately, so that both stay V8 small integers
+    // instead of doubles.
     let low = first;
     let high = 0;
     for (let shift = 7; shift < 56 && at < end; shift += 7) {
@@ -293,21 +316,24 @@ export class PlainObject {
   }
 }
 
-/** A put that replaces everything known of the key. One object is reused for many. */
+/** A put that replaces all known versions of the key. One instance is reused for many puts. */
 export interface PlainPut {
-  /** Writes a tombstone over a live value instead, in the order `blind-delete` (successor.ts). */
+  /**
+   * Whether to write a tombstone over a live value instead, with the order `blind-delete`
+   * (successor.ts).
+   */
   isDelete: boolean;
   actor: Actor;
   counter: number;
   time: HybridTime;
-  /** Milliseconds since 1970; 0: never. */
+  /** Expiry time in milliseconds since 1970; 0 if the value never expires. */
   expiresAt: number;
   value: Buffer;
   valueFrom: number;
   valueLength: number;
 }
 
-/** The most bytes that writeSuccessor needs. */
+/** Returns the maximum number of bytes that writeSuccessor() needs. */
 export function successorBytesMax(before: PlainObject | undefined, put: PlainPut): number {
   let known = before === undefined ? 0 : before.versionEnd - before.from;
   if (before?.isCounted) known = before.length - before.valueLength;
@@ -315,11 +341,12 @@ export function successorBytesMax(before: PlainObject | undefined, put: PlainPut
 }
 
 /**
- * Writes the encoded object after `put` to `target` at `at`, where successorBytesMax() must fit.
- * Returns the end, or 0 if the general code must do it: if the context has several entries of a
- * node or another incarnation of this one, if it knows this write or a later one of the actor, if
- * it has a counter that is not settled, or if it would get too long for PlainObject.read. `before`
- * is the stored object, undefined if the key is absent and nothing is known of it.
+ * Writes the encoded object that results from `put` to `target` at `at`, where successorBytesMax()
+ * bytes must fit. `before` is the stored object, or undefined if the key is absent and has no
+ * context. Returns the end offset, or 0 if the general code is needed: the context has several
+ * entries for one node or another incarnation of this node, the context covers this write or a
+ * later write of the actor, the object has an unsettled counter, or the context would become too
+ * long for PlainObject.read().
  */
 export function writeSuccessor(
   target: Buffer,
@@ -371,7 +398,7 @@ export function writeSuccessor(
  */
 export function isReplacedBy(ours: PlainObject, theirs: PlainObject): boolean {
   const { dotActor, dotCounter } = theirs;
-  // The last write of the actor of their sibling that we know.
+  // The highest counter in our context for the actor that wrote their sibling.
   let known = 0;
   let j = 0;
   for (let i = 0; i < ours.entryCount; i++) {
@@ -384,13 +411,13 @@ export function isReplacedBy(ours: PlainObject, theirs: PlainObject): boolean {
     if (isClosed && (theirs.closedEntries & (1 << j)) === 0) return false;
     if (actor === dotActor) known = counter;
   }
-  // Both copies know our sibling, so it survives only if it is theirs too. Their sibling survives
-  // if our copy does not know it, or has it.
+  // Both contexts cover our sibling, so it survives only if their copy has it too. Their sibling
+  // survives if our context does not cover it or our copy has it.
   if (dotCounter > known) return true;
   return ours.dotActor === dotActor && ours.dotCounter === dotCounter;
 }
 
-/** Returns the end, like all functions below. */
+/** Writes a context entry. Like all functions below, returns the end offset. */
 function writeEntry(
   target: Buffer,
   at: number,
@@ -402,7 +429,10 @@ function writeEntry(
   return writeVarint(target, writeVarint(target, end, incarnationOf(actor)), counter);
 }
 
-/** Writes everything after the context, for a sibling with exactly the counter of its entry. */
+/**
+ * Writes everything after the context, for a sibling whose dot counter equals the counter of its
+ * context entry.
+ */
 function writeSibling(
   target: Buffer,
   at: number,

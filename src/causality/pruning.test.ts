@@ -52,7 +52,9 @@ test('entries of nodes that are not primaries are not closed', () => {
   assert.deepEqual(kept, [{ ...entry(1, 5), isClosed: true }, entry(4, 3), entry(4, 4)]);
 });
 
-/** An object written by this number of incarnations of a coordinator, one after the other. */
+/**
+ * Returns an object that was written in sequence by each of the given (node, incarnation) pairs.
+ */
 function written(lives: readonly (readonly [node: number, incarnation: number])[]): StoredObject {
   return lives.reduce<StoredObject>(
     (object, [node, incarnation]) =>
@@ -82,7 +84,7 @@ test('a context that is too long loses its oldest entries and records the cut', 
   );
 });
 
-test('a merge of a cut context with an older copy returns the cut one', () => {
+test('merging a cut context with an older copy returns the cut copy', () => {
   const before = written(manyLives.slice(0, ACTORS_MAX));
   const after = written(manyLives);
   assert.equal(mergeObjects(before, after), after);
@@ -91,7 +93,7 @@ test('a merge of a cut context with an older copy returns the cut one', () => {
   assert.ok(!subsumes(before, after));
 });
 
-test('a replaced write that a cut brings back can be replaced again', () => {
+test('a replaced write that reappears after a cut can be replaced again', () => {
   const [first] = manyLives;
   const stale = written([first!]);
   const merged = mergeObjects(written(manyLives), stale);
@@ -131,7 +133,7 @@ function run(steps: readonly Step[]): Run {
       replicas[at] = writeSibling(replicas[at]!, context, sibling(at + 1, incarnation));
     }
   }
-  // A write that only one replica knows cannot have been replaced by another one.
+  // A write that only one replica has seen cannot have been replaced by another write.
   const newest = replicas.flatMap(({ siblings }, i) =>
     siblings
       .filter(({ dot }) => replicas.every((each, j) => i === j || !covers(each.context, dot)))

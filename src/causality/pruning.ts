@@ -16,10 +16,10 @@
 //             A replica that was down for so long may then bring back a value that had been
 //             replaced, as a sibling. But no value is ever lost, and all replicas converge.
 //
-// Both only add to what a context covers. Merging a pruned copy with an unpruned one yields the
-// pruned one, so no repair restores pruned entries, and none is sent because of them. The method
-// follows riak_core#613 ("prune stone"). DeCandia et al. ("Dynamo", SOSP 2007, 4.4) limit contexts
-// by age alone.
+// Both methods only extend what a context covers. Merging a pruned copy with an unpruned copy
+// yields the pruned copy, so pruning neither triggers a repair nor is undone by a repair. The
+// approach follows riak_core#613 ("prune stone"). DeCandia et al. ("Dynamo", SOSP 2007, 4.4) limit
+// contexts by age alone.
 
 import { compareDots, type Dot, incarnationOf, nodeNumberOf } from './dot.ts';
 import {
@@ -32,9 +32,15 @@ import {
   type VersionVector,
 } from './version-vector.ts';
 
-/** Three entries are usual. To get 30, ten nodes must have crashed twice while another was down. */
+/**
+ * Number of context entries that triggers a warning. A typical context has three; reaching 30 takes
+ * ten nodes that each crash twice while another node is down.
+ */
 export const ACTORS_WARNED = 30;
-/** This many entries take 0.8 KB on disk and in every message about the key. */
+/**
+ * Number of entries above which a context is cut. This many entries take 0.8 KB on disk and in
+ * every message about the key.
+ */
 export const ACTORS_MAX = 100;
 
 interface HasDot {
@@ -91,7 +97,10 @@ export function trimmed(context: VersionVector, siblings: readonly HasDot[]): Ve
   return [{ actor: CUT, counter: cut }, ...entries.filter((entry) => !gone.has(entry))];
 }
 
-/** Adds the entries that were cut but are needed again for a sibling that has come back. */
+/**
+ * Restores context entries that were cut but are needed again to cover a sibling that has
+ * reappeared.
+ */
 function withEach(context: VersionVector, siblings: readonly HasDot[]): VersionVector {
   const missing = siblings.filter(({ dot }) => !covers(context, dot));
   if (missing.length === 0) return context;
@@ -103,7 +112,10 @@ function withEach(context: VersionVector, siblings: readonly HasDot[]): VersionV
   return [...entries.values()].sort(compareDots);
 }
 
-/** The incarnation at which to cut so that at least `excess` entries of `old` lie below it. */
+/**
+ * Returns the incarnation at which to cut so that at least `excess` entries of `old` lie below the
+ * cut.
+ */
 function cutFor(old: readonly VectorEntry[], excess: number): number {
   if (excess <= 0 || old.length === 0) return 0;
   const lives = old.map(({ actor }) => incarnationOf(actor)).sort((a, b) => a - b);

@@ -76,7 +76,7 @@ for (const [what, a, b, merged] of MERGES) {
   });
 }
 
-test('a merge without news returns the same object', () => {
+test('a merge that adds nothing returns the same object', () => {
   const older = object('a1 | a1');
   const newer = object('a1 b1 | b1');
   assert.equal(mergeObjects(newer, older), newer);
@@ -86,7 +86,7 @@ test('a merge without news returns the same object', () => {
   assert.equal(mergeObjects(EMPTY_OBJECT, newer), newer);
 });
 
-test('subsumes: knows every write, and keeps none that the other copy has replaced', () => {
+test('subsumes requires covering every write and keeping no replaced sibling', () => {
   assert.ok(subsumes(object('a1 b1 | b1'), object('a1 | a1')));
   assert.ok(subsumes(object('a1 b1 | b1'), object('a1 b1 | b1')));
   assert.ok(!subsumes(object('a1 | a1'), object('a1 b1 | b1')));
@@ -104,9 +104,9 @@ test('interleaved blind writers through one coordinator leave one sibling', () =
   assert.equal(draw(state), 'a1000 | a1000');
 });
 
-test('two clients that take turns without reading never see more than two siblings', () => {
-  // riak_kv#746: each client sends the context of its own last answer. With version vectors alone,
-  // the number of siblings explodes.
+test('two clients that alternate writes without reading see at most two siblings', () => {
+  // riak_kv#746: each client sends the context from its own last response. With version vectors
+  // alone, the number of siblings explodes.
   let state = EMPTY_OBJECT;
   const seen = [EMPTY_VECTOR, EMPTY_VECTOR];
   for (let i = 1; i <= 100; i++) {
@@ -149,9 +149,9 @@ test('rule latest keeps the greatest time, and the greatest dot among equal time
   assert.equal(latestOf(EMPTY_OBJECT), undefined);
 });
 
-test('rule latest: writes that beat each other in turn converge in every order of merging', () => {
-  // b's clock is ahead. Its write w replaces nothing, s is concurrent, and t replaces w on a node
-  // whose clock is behind both; the coordinator of t took in w before it wrote (see keepLatest).
+test('rule latest: writes that could override each other in a cycle converge in any order', () => {
+  // Node b's clock is ahead. Its write w replaces nothing, s is concurrent, and t replaces w on a
+  // node whose clock is behind both. The coordinator of t merged w before writing (see keepLatest).
   const w = writeSibling(EMPTY_OBJECT, EMPTY_VECTOR, sibling('b1', { time: 110 }));
   const s = writeSibling(EMPTY_OBJECT, EMPTY_VECTOR, sibling('c1', { time: 105 }));
   const t = writeSibling(w, w.context, sibling('a1', { time: 100 }));

@@ -37,10 +37,10 @@ export type ObjectVersion = Versioned<SiblingFacts>;
 export const EMPTY_OBJECT: StoredObject = { context: EMPTY_VECTOR, siblings: [] };
 
 /**
- * Adds a write and removes the siblings that it replaces: those covered by `seen`, the context that
- * the writer had read. For a write without a context, `seen` is `object.context`. The dot must be
- * new; the caller must first refuse contexts that know more writes of this actor than the actor
- * itself.
+ * Adds a write and removes the siblings that it replaces, which are the siblings covered by `seen`,
+ * the context that the writer had read. For a write without a context, `seen` is `object.context`.
+ * The dot must be new, so the caller must first reject contexts that claim more writes of this
+ * actor than the actor has made.
  *
  * The result gives the write a time greater than that of every sibling, even if one of them was
  * written by a node whose clock is far ahead. So hybrid time never contradicts causality.
@@ -73,7 +73,8 @@ export function mergeObjects<S extends SiblingFacts>(
   b: Versioned<S>,
 ): Versioned<S> {
   if (a === b) return a;
-  // Versions have no counters, and need none: these follow from the context.
+  // Versions without values carry no counter tables, and need none because the context determines
+  // the table.
   if (hasCounter(a) || hasCounter(b)) {
     if (hasValues(a) && hasValues(b)) return mergeCounted(a, b) as Versioned<S> & StoredObject;
   }
@@ -102,8 +103,8 @@ export function subsumes(a: ObjectVersion, b: ObjectVersion): boolean {
 }
 
 /**
- * Whether the copy `own` lacks a write that `newest` has. If neither has a sibling, the key is
- * absent in both, and their contexts do not matter.
+ * Whether the copy `own` is missing a write that `newest` has. If neither copy has a sibling, the
+ * key is absent in both, and their contexts do not matter.
  */
 export function isBehind(own: ObjectVersion, newest: ObjectVersion): boolean {
   if (own.siblings.length === 0 && newest.siblings.length === 0) return false;
@@ -114,10 +115,11 @@ export function isBehind(own: ObjectVersion, newest: ObjectVersion): boolean {
  * The conflict rule `latest`: keeps only the greatest sibling by origin, time and dot. It is
  * applied after every write and every merge.
  *
- * Replicas converge although each drops siblings on its own. A reduced copy consists of the set of
- * writes that it covers and the greatest sibling of them. Merging two such copies yields the union
- * of the sets and the greater sibling: if a copy covered that sibling and had dropped it, it would
- * hold a greater one. Union and maximum are commutative, associative and idempotent.
+ * Replicas converge even though each drops siblings independently. A reduced copy consists of the
+ * set of writes that it covers and the greatest of those writes. Merging two such copies yields the
+ * union of the sets and the greater sibling: if a copy covered that sibling and had dropped it, the
+ * copy would hold an even greater sibling. Union and maximum are commutative, associative and
+ * idempotent.
  *
  * This requires that a write is greater than everything its context covers. writeSibling ensures
  * that for the siblings that the coordinator has, so under this rule `seen` must lie within
@@ -131,7 +133,9 @@ export function keepLatest<S extends SiblingFacts>(object: Versioned<S>): Versio
   return { context: trimmed(object.context, siblings), siblings };
 }
 
-/** The greatest sibling by origin, time and dot, including tombstones and expired values. */
+/**
+ * Returns the greatest sibling by origin, time and dot, including tombstones and expired values.
+ */
 export function latestOf<S extends SiblingFacts>(object: Versioned<S>): S | undefined {
   let latest = object.siblings[0];
   for (const sibling of object.siblings) {
@@ -140,7 +144,7 @@ export function latestOf<S extends SiblingFacts>(object: Versioned<S>): S | unde
   return latest;
 }
 
-/** The siblings that are neither deleted nor expired at `nowMs`, newest first. */
+/** Returns the siblings that are neither deleted nor expired at `nowMs`, newest first. */
 export function liveSiblings<S extends SiblingFacts>(object: Versioned<S>, nowMs: number): S[] {
   const live = object.siblings.filter((sibling) => isLive(sibling, nowMs));
   return live.length > 1 ? live.sort(newestFirst) : live;
@@ -151,13 +155,16 @@ export function isLive(sibling: SiblingFacts, nowMs: number): boolean {
   return !sibling.isTombstone && (sibling.expiresAt === 0 || sibling.expiresAt > nowMs);
 }
 
-/** The object without its values, so that these can be freed from memory. */
+/** Returns the object without its values, so that the values can be garbage-collected. */
 export function versionOf(object: StoredObject): ObjectVersion {
   const siblings = object.siblings.map(({ value: _, counter: __, ...facts }) => facts);
   return { context: object.context, siblings };
 }
 
-/** The siblings of `own` that survive a merge with `other`; the same array if all of them do. */
+/**
+ * Returns the siblings of `own` that survive a merge with `other`. Returns the original array if
+ * all survive.
+ */
 function survivors<S extends SiblingFacts>(own: Versioned<S>, other: Versioned<S>): readonly S[] {
   let kept: S[] | undefined;
   let j = 0;
@@ -172,7 +179,7 @@ function survivors<S extends SiblingFacts>(own: Versioned<S>, other: Versioned<S
   return kept ?? own.siblings;
 }
 
-/** Both lists merged in the order of dots; `a` itself if `b` adds nothing. */
+/** Merges two sibling lists in dot order. Returns `a` itself if `b` adds nothing. */
 function union<S extends SiblingFacts>(a: readonly S[], b: readonly S[]): readonly S[] {
   if (b.length === 0) return a;
   if (a.length === 0) return b;

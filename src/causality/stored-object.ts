@@ -6,17 +6,17 @@ import type { Ordered, Origin } from './origin.ts';
 import type { VersionVector } from './version-vector.ts';
 
 export interface SiblingFacts extends Ordered {
-  /** Milliseconds since 1970; 0 if it never expires. */
+  /** Expiry time in milliseconds since 1970; 0 if the sibling never expires. */
   readonly expiresAt: number;
   readonly isTombstone: boolean;
-  /** For a tombstone that is ordered as a blind write: the origin of the value that it found. */
+  /** The origin of the deleted value, if this is a tombstone that is ordered as a blind write. */
   readonly deleted?: Origin | undefined;
 }
 
 export interface Sibling extends SiblingFacts {
-  /** Empty for a tombstone. */
+  /** The value; empty for a tombstone. */
   readonly value: Buffer;
-  /** What the nodes have added, if the value is a counter. */
+  /** The per-actor increments, if the value is a counter. */
   readonly counter?: Counter | undefined;
 }
 
@@ -28,19 +28,25 @@ export interface Versioned<S extends SiblingFacts> {
 export type StoredObject = Versioned<Sibling>;
 
 export interface Counter {
-  /** When the value was written that the others are added to, or deleted; 0: never. */
+  /**
+   * The time at which the base (the value that increments are added to) was written or deleted; 0
+   * if never.
+   */
   readonly baseTime: HybridTime;
-  /** False if the key was deleted then, or was never written. */
+  /** False if the key was deleted at `baseTime` or was never written. */
   readonly hasBase: boolean;
-  /** When the expiry was set. */
+  /** The time at which the expiry was set. */
   readonly expiryTime: HybridTime;
   /** Defined if and only if the sibling has an origin, which is the origin of the base. */
   readonly order?: CounterOrder | undefined;
-  /** In ascending order of their actors. */
+  /** The per-actor shares, in ascending order of actor. */
   readonly shares: readonly Share[];
 }
 
-/** Orders base and expiry as the writes that set them would be ordered without a counter. */
+/**
+ * Metadata that orders bases and expiries the same way as the writes that set them would be ordered
+ * without a counter.
+ */
 export interface CounterOrder {
   /** The number of the node that wrote the base, which breaks ties as its dot would. */
   readonly baseNode: number;
@@ -48,17 +54,22 @@ export interface CounterOrder {
   readonly expiryNode: number;
 }
 
-/** What one actor has added. */
+/** One actor's contribution to a counter. */
 export interface Share {
   readonly actor: Actor;
-  /** Counters of its first and its last dot that added to this share. */
+  /**
+   * `from` and `last` are the counters of the actor's first and last dot that added to this share.
+   */
   readonly from: number;
   readonly last: number;
-  /** The sum of all that it added between them. */
+  /** The sum of the actor's increments from dot `from` through dot `last`. */
   readonly sum: bigint;
-  /** The last dot that does not count any more, because a later base had seen it; 0: none. */
+  /**
+   * The last dot whose increment is excluded from the value because a later base had seen it; 0 if
+   * none.
+   */
   readonly seen: number;
-  /** The sum up to there. */
+  /** The sum of the increments up to and including dot `seen`. */
   readonly seenSum: bigint;
   /** The origin of the last increment. Undefined once a base has seen the whole share. */
   readonly origin?: Origin | undefined;

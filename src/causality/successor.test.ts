@@ -24,17 +24,17 @@ type Command = 'set' | 'append' | 'incr' | 'expire' | 'getdel' | 'del';
 
 interface Step {
   readonly command: Command;
-  /** 1, 2 or 3. */
+  /** The node number: 1, 2 or 3. */
   readonly node: number;
   /** The clock of the node, in milliseconds since START_MS. */
   readonly atMs: number;
-  /** The node does not know yet that all members read origins. */
+  /** Whether the node does not yet know that all members can read origins. */
   readonly isUpgrading?: boolean;
 }
 
 let counter = 0;
 
-/** The copy after the command; SET writes 500 times the number of its node. */
+/** Returns the copy after applying the command. SET writes 500 times the number of its node. */
 function run(known: StoredObject, step: Step, purgedTime = 0): StoredObject {
   const { command, node, atMs, isUpgrading } = step;
   const [old] = liveSiblings(known, START_MS);
@@ -93,7 +93,7 @@ function copiesAfter(all: readonly (Step | [number, number])[]) {
   return result as [StoredObject, StoredObject, StoredObject];
 }
 
-test('copies converge, in whatever order they are merged', () => {
+test('copies converge regardless of merge order', () => {
   fc.assert(
     fc.property(steps, (all) => {
       const [a, b, c] = copiesAfter(all);
@@ -114,7 +114,7 @@ test('a counter without origins does not bring back a base that was replaced', (
   equal(shown(merge(merge(appended, counted), set)), '10002');
 });
 
-test('a SET wins against all derived writes that race with it, whatever the clocks say', () => {
+test('a SET wins over all derived writes that race with it, regardless of clocks', () => {
   const soon = fc.nat(5_000);
   const chain = fc.array(fc.record({ command: derived, node: fc.constant(1), atMs: soon }));
   const history = fc.array(fc.record({ command, node, atMs: soon }));
@@ -129,7 +129,7 @@ test('a SET wins against all derived writes that race with it, whatever the cloc
   );
 });
 
-test('a derived write stays next to its version when two SETs have the same time', () => {
+test('a derived write is ordered right after its source version when two SETs tie', () => {
   const [first, second] = [2, 3].map((node) =>
     run(EMPTY_OBJECT, { command: 'set', node, atMs: 0 }),
   );
@@ -149,7 +149,7 @@ test('a SET from the other side of a partition does not undo much later changes'
   equal(shown(merge(set, run(base, { command: 'expire', ...later }))), '1000');
 });
 
-test('an increment that a SET has overwritten does not return with the next one', () => {
+test('an increment overwritten by a SET does not return with the next increment', () => {
   const base = run(EMPTY_OBJECT, { command: 'set', node: 1, atMs: 0 });
   const counted = run(base, { command: 'incr', node: 1, atMs: 2 });
   const merged = merge(counted, run(base, { command: 'set', node: 2, atMs: 1 }));
@@ -169,7 +169,7 @@ test('a write to an absent key follows everything that the purge watermark cover
   equal(shown(merge(merge(late, written), tombstone)), '1');
 });
 
-test('what was derived from a put, or has deleted it, is no reason to repeat the put', () => {
+test('a put is not repeated because of a write that derived from it or deleted it', () => {
   const put = run(EMPTY_OBJECT, { command: 'set', node: 2, atMs: 5 });
   const origin = originOf(put.siblings[0] as Sibling);
   const mustRepeat = ({ context, siblings }: StoredObject) => {
@@ -182,7 +182,7 @@ test('what was derived from a put, or has deleted it, is no reason to repeat the
   }
 });
 
-test('objects with origins take the fast path, and damaged ones are refused or harmless', () => {
+test('objects with origins take the fast path; corrupt input is rejected or harmless', () => {
   const base = run(EMPTY_OBJECT, { command: 'set', node: 1, atMs: 0 });
   const commands = ['append', 'incr', 'expire', 'del'] as const;
   const objects = commands.map((command) => run(base, { command, node: 2, atMs: 70 }));

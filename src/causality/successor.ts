@@ -1,5 +1,5 @@
-// Places a new write after the versions that its coordinator has: gives it its origin (origin.ts),
-// and carries the table of a counter over (counter.ts).
+// Orders a new write after the versions that its coordinator has: assigns the write's origin
+// (origin.ts) and carries over the counter table (counter.ts).
 
 import {
   baseOriginOf,
@@ -24,28 +24,32 @@ import type { Sibling, StoredObject } from './stored-object.ts';
 import { covers, type VersionVector } from './version-vector.ts';
 
 /**
- * `derived`: directly after the version that was read. `blind`: at the time of the write.
- * `blind-delete`: a blind tombstone that records the origin of the value that it found.
- * `repeated`: after every other write of the same time. A lost leader may have made the same write,
- * which must not replace what is derived from this one when that leader returns.
+ * Where a write is placed in the order of writes. `derived`: directly after the version that was
+ * read. `blind`: at the time of the write. `blind-delete`: a blind tombstone that records the
+ * origin of the value it deleted. `repeated`: after every other write with the same time, because a
+ * lost leader may have made the same write, and when that leader returns, its write must not
+ * replace writes derived from the repeated write.
  */
 export type WriteOrder = 'derived' | 'blind' | 'blind-delete' | 'repeated';
 
 export interface SuccessorOptions {
   readonly order: WriteOrder;
-  /** What the write does to the old value; it replaces the value by default. */
+  /** The effect of the write on the old value. Defaults to 'replace'. */
   readonly effect?: Effect | undefined;
   /** Whether the conflict rule is `latest`, the only rule with counters. */
   readonly keepsLatest: boolean;
-  /** Whether an increment may turn a plain value into a counter. */
+  /** Whether an increment may turn an ordinary value into a counter. */
   readonly mayCount: boolean;
-  /** No write that the context of an absent key covers is later than this. */
+  /** Upper bound on the time of every write that the context of an absent key covers. */
   readonly purgedTime: HybridTime;
-  /** The wall-clock time of the cluster. */
+  /** The cluster time in milliseconds. */
   readonly nowMs: number;
 }
 
-/** Completes `write`, which has its dot, time and value, as the successor of `known`. */
+/**
+ * Returns `write`, which already has its dot, time and value, with the origin and counter table
+ * that make it the successor of `known`.
+ */
 export function successorOf(
   known: StoredObject,
   write: Sibling,
@@ -58,7 +62,7 @@ export function successorOf(
   const { baseTime = 0, expiryTime = 0 } = before?.counter ?? {};
   const newestTime = Math.max(before?.time ?? 0, baseTime, expiryTime);
   const time = Math.max(write.time, inherited.time, newestTime + 1);
-  // A new expiry carries the old value with it, so it must not win against any later SET.
+  // An expiry change carries the old value with it, so it must not win over any later SET.
   const derived = effect === 'expire' ? inherited : derivedOrigin(inherited, time, nowMs);
   const repeated = order === 'repeated' ? { time: write.time, node: NODE_NUMBER_MAX } : undefined;
   const origin = order === 'derived' ? derived : repeated && laterOrigin(derived, repeated);
@@ -71,21 +75,22 @@ export function successorOf(
   const counter = counterAfter(before, { dot, time, origin, expiresAt, effect, expired });
   if (origin === undefined) return { ...sibling, counter };
   if (effect === 'replace') return { ...sibling, counter, origin };
-  // The base of the counter stays, and with it what the sibling says of the base.
+  // The counter's base is unchanged, so keep the sibling's metadata about the base too.
   const baseOrigin = before === undefined ? NO_ORIGIN : baseOriginOf(before);
   const ofBase = { origin: baseOrigin, ...(before?.deleted && { deleted: before.deleted }) };
   return { ...sibling, counter, ...ofBase };
 }
 
 /**
- * Whether `sibling` holds anything of the writes in `missed` that must not outlast the blind write
- * with the origin `put`. Writes that were derived from that blind write follow it, and may stay.
+ * Whether `sibling` contains any effect of the writes in `missed` that the blind write with the
+ * origin `put` should have overwritten. Writes derived from that blind write are ordered after it
+ * and may stay.
  */
 export function outlasts(sibling: Sibling, missed: VersionVector, put: Origin): boolean {
   const isPut = (origin: Origin | undefined) => origin && compareOrigins(origin, put) === 0;
   const base = baseOriginOf(sibling);
   if (!isPut(base) && !isPut(sibling.deleted) && covers(missed, sibling.dot)) return true;
-  // What other nodes have added to a counter stays in the value of a put that lacked it.
+  // Increments from other nodes remain in the counter's value if the put had not seen them.
   return (sibling.counter?.shares ?? []).some((share) => {
     const first = { actor: share.actor, counter: Math.max(share.from, share.seen + 1) };
     return shareCounts(share, base) && !isPut(share.origin) && covers(missed, first);

@@ -147,7 +147,7 @@ test('withDot covers the dot and nothing else that is new', () => {
   );
 });
 
-test('a vector is equal after decoding, and takes at most 5 bytes per writer', () => {
+test('a vector survives a round trip and takes at most 5 bytes per writer', () => {
   fc.assert(
     fc.property(anyVector, (value) => {
       assert.deepEqual(readVector(new ByteReader(bytesOf(value))), value);
@@ -179,7 +179,7 @@ const MALFORMED = [
 ] as const;
 
 for (const [name, bytes] of MALFORMED) {
-  test(`reading a vector refuses: ${name}`, () => {
+  test(`an invalid vector is rejected: ${name}`, () => {
     const reader = new ByteReader(Buffer.from(bytes));
     assert.throws(
       () => readVector(reader),

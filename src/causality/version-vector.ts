@@ -9,7 +9,7 @@
 //   count, then per entry: node number, incarnation, counter        (all varints)
 //   02  05 01 2a  09 01 07   =   actor (5, 1) up to 42, actor (9, 1) up to 7
 //
-// Two kinds of entries keep vectors short (pruning.ts tells when they are created):
+// Two kinds of entries keep vectors short (pruning.ts describes when they are created):
 //
 //   closed   The entry also covers all writes of earlier incarnations of its node, whose entries
 //            are removed. Its node number is encoded with 2^21 added to it.
@@ -42,14 +42,15 @@ export type VersionVector = readonly VectorEntry[];
 
 export const EMPTY_VECTOR: VersionVector = [];
 
-// A large cluster that loses a disk every week gathers a hundredth of this number in a year. A
-// longer vector is corrupt, and must not make this process allocate memory for it.
+// Maximum number of entries in a decoded vector. A large cluster that loses a disk every week
+// accumulates a hundredth of this number in a year. A longer vector is corrupt and must not make
+// this process allocate memory for it.
 const ENTRY_COUNT_MAX = 10_000;
 const ENTRY_BYTES_MIN = 3;
 
-/** The actor of the cut, as described above. */
+/** The pseudo-actor whose entry marks a vector as cut (see the file header). */
 export const CUT = 0 as Actor;
-/** Added to the node number of a closed entry. */
+/** Offset that is added to the encoded node number of a closed entry. */
 export const CLOSED = NODE_NUMBER_MAX + 1;
 
 export function covers(vector: VersionVector, dot: Dot): boolean {
@@ -71,13 +72,15 @@ export function isAheadOf(vector: VersionVector, dot: Dot): boolean {
   return false;
 }
 
-/** The latest incarnation of the node in the vector; 0 if there is none. */
+/** Returns the latest incarnation of the node in the vector, or 0 if the node has no entry. */
 export function lastIncarnationOf(vector: VersionVector, nodeNumber: number): number {
   const last = vector.findLast(({ actor }) => nodeNumberOf(actor) === nodeNumber);
   return last === undefined ? 0 : incarnationOf(last.actor);
 }
 
-/** Entries of incarnations below this one may have been cut; 0 if the vector is complete. */
+/**
+ * Returns the incarnation below which entries may have been cut, or 0 if the vector is complete.
+ */
 export function cutOf(vector: VersionVector): number {
   const first = vector[0];
   return first?.actor === CUT ? first.counter : 0;
@@ -103,7 +106,8 @@ export function descends(a: VersionVector, b: VersionVector): boolean {
 }
 
 /**
- * The union of both: `a` itself if it descends from `b`, otherwise `b` itself in the reverse case.
+ * Returns the union of two vectors. Returns `a` itself if it descends from `b`, and otherwise `b`
+ * itself if it descends from `a`.
  */
 export function mergeVectors(a: VersionVector, b: VersionVector): VersionVector {
   if (descends(a, b)) return a;
@@ -124,7 +128,7 @@ export function mergeVectors(a: VersionVector, b: VersionVector): VersionVector 
   return merged;
 }
 
-/** The union of two entries of one actor. */
+/** Returns the union of two entries of the same actor. */
 function greaterOf(a: VectorEntry, b: VectorEntry): VectorEntry {
   const greater = a.counter >= b.counter ? a : b;
   if (greater.isClosed || !(a.isClosed || b.isClosed)) return greater;
@@ -142,7 +146,7 @@ export function isSameNode(a: Dot, b: Dot): boolean {
   return nodeNumberOf(a.actor) === nodeNumberOf(b.actor);
 }
 
-/** The vector extended by `dot`, and thereby by all earlier writes of its actor. */
+/** Returns the vector extended to cover `dot`, and therefore all earlier writes of its actor. */
 export function withDot(vector: VersionVector, dot: Dot): VersionVector {
   if (vector.length === 0) return [dot];
   const [only] = vector as [VectorEntry];
@@ -161,7 +165,7 @@ export function writeVector(w: ByteWriter, vector: VersionVector): void {
   }
 }
 
-/** Throws BAD_BYTES for anything that writeVector would not have written. */
+/** Reads a vector. Throws BAD_BYTES for any input that writeVector() would not have written. */
 export function readVector(r: ByteReader): VersionVector {
   const count = r.varint();
   if (count === 0) return EMPTY_VECTOR;

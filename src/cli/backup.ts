@@ -45,7 +45,7 @@ export function defineBackup(command: Command): void {
       const beganMs = performance.now();
       const cluster = await ClusterCopies.open(flags);
       const disk = await openNodeDisk(directory);
-      // A wrong directory is refused before the lock leaves files in it.
+      // Validate the directory first, because taking the lock creates files in it.
       await readBackups(directory);
       const lock = await disk.lock();
       try {

@@ -1,7 +1,7 @@
-// The scripts that complete `kvorum …` in bash, zsh and fish. Each finds out in which command the
-// cursor is, by the words before it, and offers what can follow there.
+// Generates the scripts that complete `kvorum …` in bash, zsh and fish. Each script determines the
+// current command from the words before the cursor, and offers the words that can follow.
 
-/** A fixed list, the name of a file, or something that only the user knows. */
+/** The possible values of an argument: a fixed list, a file name, or free text. */
 export type Value = readonly string[] | 'file' | 'any';
 
 interface Named {
@@ -9,17 +9,20 @@ interface Named {
   readonly summary: string;
 }
 
-/** The program itself, whose path is empty, or a command: `start`, `keyspace list`. */
+/**
+ * The completions of one command, such as `start` or `keyspace list`. The path of the program
+ * itself is empty.
+ */
 export interface Place {
   readonly path: string;
   readonly commands: readonly Named[];
   readonly options: readonly {
     readonly names: readonly string[];
     readonly summary: string;
-    /** Undefined if it takes none. */
+    /** Undefined if the option has no value. */
     readonly value: Value | undefined;
   }[];
-  /** Its first argument; undefined if it takes none. */
+  /** The first argument of the command; undefined if the command has no arguments. */
   readonly argument: Value | undefined;
 }
 
@@ -133,7 +136,7 @@ interface Actions {
   readonly any: string;
 }
 
-/** Branches of a `case` over the path of the command and the word before the cursor. */
+/** Returns the branches of a shell `case` over the command path and the word before the cursor. */
 function valueCases(places: readonly Place[], { choices, ...actions }: Actions): string {
   const lines = places.flatMap(({ path, options }) => {
     return options.flatMap(({ names, value }) => {
@@ -165,7 +168,10 @@ function listed(value: Value | undefined): readonly string[] {
   return value === undefined || typeof value === 'string' ? [] : value;
 }
 
-/** In single quotes, which all three shells read alike, but for a quote in them. */
+/**
+ * Wraps text in single quotes. The three shells escape a quote differently, so quotes in the text
+ * are replaced.
+ */
 function quoted(text: string): string {
   return `'${text.replaceAll("'", '’')}'`;
 }

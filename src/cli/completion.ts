@@ -1,5 +1,5 @@
 // `kvorum completion SHELL` prints a script with which the shell completes commands, flags and
-// their values. It is made from the definitions of the commands, so it knows what --help shows.
+// their values. The script is generated from the command definitions, so it matches --help.
 
 import { Argument, type Command } from 'commander';
 import { bashScript, fishScript, type Place, type Value, zshScript } from './completion-scripts.ts';
@@ -12,7 +12,7 @@ Examples:
   $ kvorum completion fish > ~/.config/fish/completions/kvorum.fish`;
 
 const SCRIPTS = { bash: bashScript, zsh: zshScript, fish: fishScript };
-/** Placeholders, as in `--config <file>`, of values that are names of files. */
+/** Placeholders, as in `--config <file>`, that stand for file names. */
 const FILES = ['file', 'path', 'directory', 'program', 'source'];
 
 export function defineCompletion(command: Command, wholeProgram: () => Promise<Command>): void {
@@ -25,7 +25,7 @@ export function defineCompletion(command: Command, wholeProgram: () => Promise<C
     });
 }
 
-/** The program, each command, and each command of a command. */
+/** Collects the completions of a command and of all its subcommands. */
 export function placesIn(command: Command, path = ''): Place[] {
   const help = command.createHelp();
   const options = help.visibleOptions(command).map((option) => ({

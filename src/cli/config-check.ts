@@ -1,5 +1,5 @@
-// `kvorum config check FILE` makes all checks of a start that open nothing, and prints the
-// resulting settings. Without --node-id it checks every member in the file.
+// `kvorum config check FILE` runs all startup checks that open no port or data directory, and
+// prints the resulting settings. Without --node-id it checks every member in the file.
 
 import type { Command } from 'commander';
 import {
@@ -115,7 +115,7 @@ function plannedNode(config: NodeConfig): PlannedNode {
   };
 }
 
-/** Certificates, secrets, passwords and users. Rejects with BAD_OPTION. */
+/** Checks the certificate, secret, password and ACL files. Rejects with BAD_OPTION. */
 async function checkFiles(configs: readonly [NodeConfig, ...NodeConfig[]]): Promise<void> {
   const parts = { clock: nodeClock(), log: silentLog };
   const opened = await openSecurity(configs[0].security, parts);

@@ -42,7 +42,7 @@ export function defineDel(command: Command): void {
     });
 }
 
-/** Number of keys that existed. */
+/** Deletes the keys and returns how many of them existed. */
 async function deletedOf(flags: DelFlags, keys: readonly string[]): Promise<number> {
   if (flags.w === undefined) return Number(await sendCommand(flags, ['DEL', ...keys]));
   let deleted = 0;

@@ -1,7 +1,7 @@
 // `kvorum dev` runs a cluster of real nodes on this machine for trying things out.
 //
-// Each node is a `kvorum start` with a real disk and real sockets. Those that have data go on; then
-// as many join or leave as --nodes says.
+// Each node is a `kvorum start` with a real disk and real sockets. Nodes that have data start
+// first; then nodes join or leave until their number matches --nodes.
 
 import type { Command } from 'commander';
 import { memoryAvailable, memoryFrom, memoryWithin } from '../config/node-config.ts';
@@ -53,7 +53,7 @@ interface DevFlags extends Omit<DevLayoutOptions, 'nodes'> {
 }
 
 interface RunningNode extends DevNode {
-  /** Undefined if it joins later. */
+  /** Undefined if the node has not been started yet. */
   readonly pid: number | undefined;
 }
 
@@ -134,12 +134,12 @@ export function defineDev(command: Command): void {
     });
 }
 
-/** How many nodes a new cluster has. */
+/** Default number of nodes in a new cluster. */
 const NODES = '3';
 
 const NONE: FoundNodes = { nodes: [], haveTopology: false };
 
-/** Those that begin, and those that join them; in the order of their numbers. */
+/** Returns the initial nodes and the nodes that will join them, ordered by number. */
 function nodesIn({ nodes }: FoundNodes, wanted: readonly DevNode[]): DevNode[] {
   const names = nodes.map(({ name }) => name);
   const free = wanted.filter(({ name }) => !names.includes(name));

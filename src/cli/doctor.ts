@@ -56,7 +56,7 @@ async function examine(directory: string): Promise<DirectoryReport> {
   return checkDirectory({ disk: await openNodeDisk(directory), log: SILENT });
 }
 
-/** The report contains what the recovery would log. */
+/** Discards log lines, because the report contains what the recovery would log. */
 const nothing = () => undefined;
 const SILENT: Log = { error: nothing, warn: nothing, info: nothing, debug: nothing };
 

@@ -11,7 +11,7 @@ export const EXIT = {
   unhealthy: 3,
   notFound: 4,
   conflict: 5,
-  /** A copy has finished, and its output names what it left out. */
+  /** An import or restore has finished, but left out something that its output names. */
   partial: 6,
   timeout: 124,
 } as const;

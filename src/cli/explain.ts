@@ -1,4 +1,5 @@
-// `kvorum explain KEY` shows what each replica has of a key, and why a read answers as it does.
+// `kvorum explain KEY` shows what each replica stores for a key, and why a read returns what it
+// does.
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';

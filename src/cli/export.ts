@@ -40,7 +40,7 @@ export function defineExport(command: Command): void {
       const ignoreSignals = onStopSignals({ onStop: discard, onSecond: exit });
       try {
         const { keys, seconds } = await exportTo(output, flags);
-        // An import refuses a file without any byte, which is what a failed copy leaves.
+        // An import rejects an empty file, because a failed copy leaves such a file.
         if (keys === 0) await output.write('\n');
         await output.complete();
         if (flags.json && file !== undefined && file !== '-') printJson({ file, keys, seconds });

@@ -18,7 +18,7 @@ const OUTCOMES: Readonly<Record<keyof ImportReport['counts'], string>> = {
 export interface Summary {
   readonly content: SourceContent;
   readonly plan: ImportPlan;
-  /** Undefined if the target was not compared with the source. */
+  /** Keys of the target that are not in the source; undefined if the two were not compared. */
   readonly surplus: Surplus | undefined;
   readonly isMirror: boolean;
   readonly isJson: boolean;

@@ -1,6 +1,7 @@
-// `kvorum import` brings keys into a cluster: from a file of `kvorum export`, from the RDB file or
-// the append-only files of a Redis server, or from a running one. It first reads everything, and
-// writes nothing if something is wrong. Exit code 0 means that everything in the source arrived.
+// `kvorum import` loads keys into a cluster from a file of `kvorum export`, from the RDB or
+// append-only files of a Redis server, or from a running server. It reads the whole source first,
+// and writes nothing if the source is invalid. Exit code 0 means that everything in the source was
+// imported.
 
 import { createSecureContext } from 'node:tls';
 import type { Command } from 'commander';
@@ -90,7 +91,8 @@ async function runImport(from: string, flags: ImportFlags): Promise<void> {
     const plan = await ImportPlan.make(content, target, { keyspace, compares: overwrites });
     if (flags.skipUnsupported !== true) plan.refuseOmissions(content);
     if (isMirror) refuseUnsafeMirror(content, plan);
-    // Like Redis, an import goes on without such a tail. But it does not claim to be complete.
+    // Like Redis, an import ignores a truncated tail. Unlike Redis, it reports the result as
+    // partial.
     if (content.truncatedTail !== undefined) {
       content.omissions.add('truncated command or transaction', content.truncatedTail);
     }
@@ -144,7 +146,8 @@ function refuseUnsafeMirror(content: SourceContent, plan: ImportPlan): void {
     const what = `--mirror cannot tell whether ${name} is whole: the writer of a pipe may fail`;
     throw badOption(what, `${fix} To mirror, save the source as a file and name that.`);
   }
-  // Only a database that the URL names is meant to be empty; otherwise the source may be wrong.
+  // An empty source is accepted only if the URL names a database; otherwise the source may be a
+  // mistake.
   const emptied = [...plan.sources.keys()].join(', ');
   if (plan.importable === 0 && content.database === undefined && emptied !== '') {
     const what = `${name} has no key to import, so --mirror would empty keyspace ${emptied}`;
@@ -210,7 +213,7 @@ async function writeKeys(job: Job, report: ImportReport, progress: Progress): Pr
   }
 }
 
-/** Finds the keys that only the target has, and deletes them for a mirror that is no dry run. */
+/** Finds the keys that only the target has. With --mirror and without --dry-run, deletes them. */
 async function compare(job: Job, report: ImportReport | undefined): Promise<Surplus | undefined> {
   const { content, target, plan, flags } = job;
   if (!job.overwrites) return undefined;

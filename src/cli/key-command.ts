@@ -1,5 +1,5 @@
-// What get, put and del share: the options for the address, the command to the node, and its
-// errors.
+// Code shared by `kvorum get`, `put` and `del`: connection options, sending a command to a node,
+// and translating its error replies.
 
 import { type Command, Option } from 'commander';
 import { loginFrom, withoutLogin } from '../admin/login.ts';
@@ -34,14 +34,16 @@ export function addKeyOptions(command: Command, timeout = '5s'): Command {
     .option('--json', 'print JSON');
 }
 
-/** `--r` or `--w`: the consistency level of one request. */
+/** Creates the `--r` or `--w` option, which sets the consistency level of one request. */
 export function levelOption(flag: '--r' | '--w', what: string): Option {
   const option = new Option(`${flag} <level>`, `${what}: a number, or a level`);
-  option.argChoices = [...LEVEL_NAMES]; // not with choices(), which would refuse numbers
+  option.argChoices = [...LEVEL_NAMES]; // choices() would reject numbers
   return option;
 }
 
-/** The cluster at --url, and how it is asked. Rejects with BAD_OPTION. */
+/**
+ * Returns the addresses and connection settings for the cluster at --url. Rejects with BAD_OPTION.
+ */
 export async function destinationIn(flags: KeyFlags) {
   if (/^https?:/.test(flags.url)) {
     const why = `"${withoutLogin(flags.url)}" is an HTTP address, not that of Redis clients`;
@@ -54,8 +56,8 @@ export async function destinationIn(flags: KeyFlags) {
 }
 
 /**
- * Sends a command and follows redirections. Rejects with UNREACHABLE, NO_ANSWER, or the error that
- * the node answers.
+ * Sends a command and follows redirections. Rejects with UNREACHABLE, NO_ANSWER, or the node's
+ * error reply.
  */
 export async function sendCommand(
   flags: KeyFlags,
@@ -78,7 +80,7 @@ export async function sendCommand(
   throw new KvorumError('UNREACHABLE', why, 'See whether kvorum status is the same on all nodes.');
 }
 
-/** The same for KV.GET, KV.PUT and KV.DEL, whose replies are maps (RESP3). */
+/** Like `sendCommand`, but uses RESP3, because KV.GET, KV.PUT and KV.DEL reply with maps. */
 export function sendKvCommand(
   flags: KeyFlags,
   words: readonly (string | Buffer | number)[],
@@ -86,7 +88,10 @@ export function sendKvCommand(
   return sendCommand(flags, words, 3);
 }
 
-/** Selects the keyspace and sends the command; answers the error if the keyspace does not exist. */
+/**
+ * Selects the keyspace and sends the command. Returns the error reply if the keyspace does not
+ * exist.
+ */
 async function sendIn(
   keyspace: string | undefined,
   connection: RespConnection,
@@ -96,7 +101,10 @@ async function sendIn(
   return selected instanceof ReplyError ? selected : connection.send(...words);
 }
 
-/** Error replies of Kvorum end with their code: `… [NOT_ENOUGH_REPLICAS]`. */
+/**
+ * Converts an error reply to a `KvorumError`. Kvorum's error replies end with their code: `…
+ * [NOT_ENOUGH_REPLICAS]`.
+ */
 function errorIn(reply: ReplyError): KvorumError {
   if (isLoginError(reply)) return loginRefused(reply);
   const [, text = reply.text, bracketed = ''] =

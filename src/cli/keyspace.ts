@@ -64,7 +64,10 @@ export function defineKeyspace(command: Command): void {
   );
 }
 
-/** Built-in databases are all alike, so they share one line. */
+/**
+ * Formats the keyspaces as a table. The built-in databases share one line because their settings
+ * are identical.
+ */
 export function keyspaceTable(keyspaces: readonly Keyspace[]): string {
   const named = keyspaces.filter((each) => !isPlainDatabase(each));
   const plain = keyspaces.filter(isPlainDatabase).map(({ number }) => number);
@@ -72,7 +75,7 @@ export function keyspaceTable(keyspaces: readonly Keyspace[]): string {
   return plain.length === 0 ? table : `${table}\nRedis databases with the defaults: ${runs(plain)}`;
 }
 
-/** Numbers as ranges: `2-6, 8-15`. */
+/** Formats numbers as ranges: `2-6, 8-15`. */
 function runs(numbers: readonly number[]): string {
   const found: [from: number, to: number][] = [];
   for (const number of numbers) {
@@ -98,7 +101,10 @@ function describe(keyspace: Keyspace): string {
   ].join('\n');
 }
 
-/** `5 (east 3, west 2)`, or only `3` if the copies are not assigned to several data centers. */
+/**
+ * Formats the replication factor: `5 (east 3, west 2)`, or only `3` if the replicas are not
+ * assigned to several data centers.
+ */
 function copiesText({ n, copies = {} }: Pick<Keyspace, 'n' | 'copies'>): string {
   const counts = Object.entries(copies).map(([name, count]) => `${name} ${count}`);
   return counts.length < 2 ? String(n) : `${n} (${counts.join(', ')})`;
@@ -110,7 +116,7 @@ function conflictsText({ conflictRule, merge }: Pick<Keyspace, 'conflictRule' | 
     : `${CONFLICTS[conflictRule]} ${merge.name}, within ${merge.limitMs} ms`;
 }
 
-/** `isLinearizable` is unknown to nodes of earlier releases. */
+/** Returns the quorum mode. Nodes of earlier releases do not report `isLinearizable`. */
 function quorumText({ isLinearizable, isSloppy }: Pick<Keyspace, 'isLinearizable' | 'isSloppy'>) {
   if (isLinearizable) return 'linearizable';
   return isSloppy ? 'sloppy' : 'strict';
@@ -186,13 +192,17 @@ async function storedFor(file: string, { keyspace, ...flags }: CheckFlags) {
 async function rulesIn(file: string): Promise<MergeRule[]> {
   // A path on the command line is relative to the working directory.
   if (!isConfiguration(file)) return [ruleOf(file, 'keyspace check', 'here')];
-  // Whether other machines may reach the node is often set by a flag of `kvorum start`.
+  // Skips the check for open access, because a flag of `kvorum start` often decides whether other
+  // machines may reach the node.
   const flags = { config: file, insecureNoAuth: true };
   const [{ topology }] = nodeConfigs(await readConfiguration(flags, process.env));
   return mergesOf(topology);
 }
 
-/** Every file without the extension of a module is a configuration. */
+/**
+ * Returns true for a `.toml` file and for any existing file without a JavaScript or TypeScript
+ * extension.
+ */
 function isConfiguration(file: string): boolean {
   return /\.toml$/i.test(file) || (!/\.[cm]?[jt]s$/i.test(file) && existsSync(file));
 }
@@ -204,12 +214,12 @@ export interface StoredFlags {
   readonly timeout: string;
 }
 
-/** All pairs of these values are tried: see laws.ts. */
+/** Maximum number of values to sample, because all pairs of them are tested (see laws.ts). */
 const VALUES_MAX = 60;
 
 /**
- * Reads values, siblings included, from a keyspace of a running cluster, to try a merge function on
- * real data. Rejects like the client.
+ * Reads values, siblings included, from a keyspace of a running cluster, to test a merge function
+ * on real data. Rejects with the client's errors.
  */
 export async function storedValues({ keyspace, url, timeout }: StoredFlags): Promise<Buffer[]> {
   const timeoutMs = timeoutMsIn(timeout);

@@ -1,8 +1,8 @@
 // The entry point of the command line: `kvorum COMMAND …`. Each command is in a file of its own,
 // which is loaded only when the command is used, so that `kvorum --help` is fast.
 //
-// The file of a command exports `define…(command)`, which adds its options, help and action. A
-// failed action throws; the error is printed here and determines the exit code.
+// Each command's file exports `define…(command)`, which adds its options, help and action. A failed
+// action throws; the error is printed here and determines the exit code.
 
 import { enableCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
@@ -126,7 +126,7 @@ const COMMANDS: readonly CommandRow[] = [
   },
 ];
 
-/** With the options of all commands. */
+/** Builds the program with every command loaded, including all options. */
 async function wholeProgram(): Promise<Command> {
   const root = new Command('kvorum');
   for (const { name, summary, load } of COMMANDS) {
@@ -137,8 +137,8 @@ async function wholeProgram(): Promise<Command> {
 }
 
 /**
- * The compile cache, which halves the start time. It is stored with the packages and not in /tmp,
- * because the code in it is executed.
+ * Directory of the compile cache, which halves the startup time. It is under node_modules rather
+ * than /tmp, because its contents are executed.
  */
 const COMPILE_CACHE = fileURLToPath(new URL('../../node_modules/.cache/kvorum', import.meta.url));
 
@@ -176,7 +176,7 @@ function program(): Command {
   return root;
 }
 
-/** What others call a command, and what does the same here. */
+/** Maps command names known from other systems to advice on the Kvorum equivalent. */
 const INSTEAD = new Map([
   ['join', 'kvorum start --join HOST:PORT starts a node that joins.'],
   [
@@ -186,10 +186,10 @@ const INSTEAD = new Map([
   ['remove', 'kvorum leave NODE lets a node leave.'],
 ]);
 
-/** The commands that take the settings of a node as flags. */
+/** Commands that accept node settings as flags. */
 const RUNS_NODES = ['start', 'dev', 'config', 'doctor'];
 
-/** Converts an error of commander about the arguments into one of ours. */
+/** Converts a commander usage error to a BAD_OPTION error. */
 function usageError(error: CommanderError): Error {
   const [what = '', suggestion] = error.message.replace(/^error: /, '').split('\n');
   const command = COMMANDS.find(({ name }) => name === process.argv[2])?.name;
@@ -214,8 +214,8 @@ function endForOutput(error: Error): void {
 }
 
 /**
- * Refuses arguments that are not valid UTF-8. Node.js replaces each invalid byte by the same
- * character, so another key, value or file would be used than was meant.
+ * Rejects arguments that are not valid UTF-8. Node.js replaces every invalid byte with U+FFFD, so
+ * the command would use a different key, value or file than intended.
  */
 function refuseLostLetters(words: readonly string[]): void {
   const lost = words.find((word) => word.includes('\uFFFD'));
@@ -227,7 +227,8 @@ function refuseLostLetters(words: readonly string[]): void {
 }
 
 async function main(): Promise<void> {
-  // Set in the environment, so that child processes use the cache from their first module on.
+  // The cache path is set in the environment so that child processes use the cache from their first
+  // module on.
   process.env.NODE_COMPILE_CACHE ??= COMPILE_CACHE;
   enableCompileCache(process.env.NODE_COMPILE_CACHE);
   process.stdout.on('error', endForOutput);

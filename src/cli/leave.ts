@@ -1,4 +1,5 @@
-// `kvorum leave` lets a node leave its cluster: its slots move to the others, then it may stop.
+// `kvorum leave` removes a node from its cluster. Its slots migrate to the other nodes, after which
+// it may be stopped.
 
 import type { Command } from 'commander';
 import { deleteJson, fetchJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
@@ -25,12 +26,12 @@ interface LeaveFlags extends HttpFlags {
   readonly force?: boolean;
 }
 
-/** The voters have 10 seconds to decide. */
+/** Default request timeout. It exceeds the 10 seconds that the voters have to decide. */
 const CHANGE_TIMEOUT = '15s';
-/** How often the cluster is asked how far it is. */
+/** Interval between progress polls. */
 const POLL_MS = 500;
 const RETRY_MS = 5_000;
-/** How often the progress is printed. */
+/** Interval between progress messages. */
 const PROGRESS_PERIOD_MS = 2_000;
 
 export function defineLeave(command: Command): void {
@@ -65,7 +66,7 @@ async function untilOver(flags: LeaveFlags, name: string, begun: TopologyReport)
   return topology;
 }
 
-/** A node that is overloaded or starts again is asked once more; a second failure counts. */
+/** Retries a failed request once, because the node may be overloaded or restarting. */
 async function patiently<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
   try {
     return await ask();
@@ -75,7 +76,10 @@ async function patiently<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
   }
 }
 
-/** The slots of a lost node move too, because others must take its place. */
+/**
+ * Returns whether the removal has finished. For a lost node this includes the migration of its
+ * slots to other nodes.
+ */
 function isOver({ state, slots }: MemberReport, { moves }: TopologyReport): boolean {
   return state === 'gone' || (state === 'lost' && slots === 0 && moves === undefined);
 }

@@ -2,7 +2,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { durationText, movesText, waitLines } from './moves-text.ts';
 
-test('an operator reads how far slots are, and which dead node they wait for', () => {
+test('shows the migration progress and the dead node that slots wait for', () => {
   const moves = {
     ...{ slotsTotal: 8_190, slotsLeft: 5_179, slotsWaiting: 5_179, waitsFor: ['n3'] },
     ...{ bytesLeft: undefined, bytesPerSecond: undefined, leftMs: 11_200 },

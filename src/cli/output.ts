@@ -15,7 +15,7 @@ export function printJson(value: unknown): void {
   process.stdout.write(`${escapeControlsInJson(JSON.stringify(value))}\n`);
 }
 
-/** Prints hints and progress for people. */
+/** Prints human-readable advice and progress to standard error. */
 export function printNote(text: string): void {
   process.stderr.write(`${text}\n`);
 }
@@ -30,7 +30,7 @@ export function printError(error: unknown, asJson: boolean): void {
   process.stderr.write(`${text}\n`);
 }
 
-/** The fields of an error in `--json` and over HTTP. */
+/** Returns the fields of an error for `--json` output and HTTP responses. */
 export function errorFields(error: unknown): Record<string, string | undefined> {
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : undefined;
   const why = cause === undefined ? undefined : messageOf(cause);
@@ -46,7 +46,7 @@ function errorText(error: unknown): string {
     return `kvorum: a bug, please report it: ${stack}`;
   }
   const { code, message, cause, fix, docs } = errorFields(error);
-  // Messages repeat keys, names and the replies of other servers.
+  // Control characters are escaped because messages quote keys, names and replies of other servers.
   const plain = (text = '') => escapeControlsInLines(text);
   const lines = [`${styled(['red', 'bold'], 'error', process.stderr)} ${code}: ${plain(message)}`];
   if (cause !== undefined && !message?.includes(cause)) lines.push(`  why:  ${plain(cause)}`);
@@ -65,8 +65,8 @@ export interface Column<Row> {
 }
 
 /**
- * A table with a line of titles and a line for each row. Columns are as wide as their widest cell
- * and two spaces apart; the last line has no line end.
+ * Formats a table with a header line and one line per row. Columns are as wide as their widest cell
+ * and two spaces apart. There is no trailing newline.
  */
 export function textTable<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
   const cells = [

@@ -1,5 +1,5 @@
-// `kvorum plan` shows what a change of the members would move, and makes it with --yes. With
-// --cancel it takes back a change whose slots are still on their way.
+// `kvorum plan` previews the slot migration that a membership change would cause, and applies the
+// change with --yes. With --cancel it reverts a change whose migration is still in progress.
 
 import type { Command } from 'commander';
 import { deleteJson, fetchJson, type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
@@ -41,7 +41,7 @@ interface PlanFlags extends HttpFlags {
   readonly cancel?: boolean;
 }
 
-/** The voters have 10 seconds to decide. */
+/** Default request timeout. It exceeds the 10 seconds that the voters have to decide. */
 const CHANGE_TIMEOUT = '15s';
 
 export function definePlan(command: Command): void {
@@ -81,7 +81,7 @@ async function cancel(flags: PlanFlags): Promise<void> {
   else printData('the slots that were moving go back: kvorum status shows how far they are\n');
 }
 
-/** The member that is to be replaced: the new node should stand where it does. */
+/** Returns the member to be replaced, whose location the new node should inherit. */
 async function memberToReplace(flags: PlanFlags): Promise<MemberReport | undefined> {
   const { add, replace } = flags;
   if (replace === undefined) return undefined;
@@ -120,14 +120,14 @@ async function make(flags: PlanFlags, { remove, capacity = {} }: ChangeIdea): Pr
 }
 
 function previewText(preview: MovePreview, isMade: boolean): string {
-  // Older nodes do not tell whom slots wait for, nor what would be wrong.
+  // Nodes of older releases report neither blocking nodes nor warnings.
   const { slots, bytes, durationMs, slotsWaiting = 0, waitsFor = [], warnings = [] } = preview;
   const needsForce = !isMade && preview.copyLoss?.length > 0;
   const wrong = [
     ...warnings.map((warning) => `\nafterwards ${warning}`),
     ...(needsForce ? [`\n${preview.copyLoss.join('; ')}: that needs --force`] : []),
   ].join('');
-  // Another capacity also changes who answers first for which keys, which moves none.
+  // A capacity change may only reorder the replicas of some keys, which moves no data.
   if (slots === 0) {
     return `${isMade ? 'done: no copies have to move' : 'no copies would move'}${wrong}`;
   }

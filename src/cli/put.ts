@@ -66,13 +66,13 @@ export function definePut(command: Command): void {
 interface Receipt {
   readonly nodes?: readonly string[];
   readonly dataCenters?: Readonly<Record<string, number>>;
-  /** See docs/linearizable.md. */
+  /** The token of a linearizable write; see docs/linearizable.md. */
   readonly token?: number | undefined;
 }
 
 /**
- * Stores the value; answers a receipt if a consistency level or a condition was requested, and
- * undefined if the condition did not hold.
+ * Stores the value. Returns a receipt, which is empty unless a consistency level or a condition was
+ * requested, or undefined if the condition did not hold.
  */
 async function store(
   flags: PutFlags,

@@ -1,5 +1,5 @@
-// `kvorum recover` lets a cluster go on that has lost most of the nodes which decide about its
-// members.
+// `kvorum recover` makes membership changes possible again in a cluster that has lost a majority of
+// its voters.
 
 import type { Command } from 'commander';
 import { type HttpFlags, postJson, queryOf } from '../admin/http-request.ts';

@@ -26,9 +26,9 @@ interface RepairFlags extends HttpFlags {
   readonly wait?: boolean;
 }
 
-/** How often the node is asked for the progress. */
+/** Interval between progress polls. */
 const POLL_MS = 250;
-/** How often the progress is printed. */
+/** Interval between progress messages. */
 const PROGRESS_PERIOD_MS = 2_000;
 
 export function defineRepair(command: Command): void {

@@ -112,7 +112,7 @@ async function restoreAll(directory: string, manifest: Manifest, flags: RestoreF
   process.exitCode = EXIT.partial;
 }
 
-/** Throws BAD_OPTION. */
+/** Prints the backup's keyspace definitions. Throws BAD_OPTION if it has none. */
 function printSavedKeyspaces({ number, definitions }: Manifest): void {
   if (definitions === undefined) {
     const fix = 'An earlier release wrote it. --list --json shows names and conflict rules.';
@@ -127,7 +127,7 @@ function extentIn({ missing, replace }: RestoreFlags): 'missing' | 'all' | undef
   return missing ? 'missing' : undefined;
 }
 
-/** Throws BAD_OPTION. */
+/** Returns the manifest of the requested backup, by default the latest. Throws BAD_OPTION. */
 function chosen(directory: string, manifests: readonly Manifest[], wanted?: string): Manifest {
   const found =
     wanted === undefined

@@ -1,7 +1,7 @@
 // Runs one node on the real machine, with its Redis server and its HTTP server.
 //
-//   servers listen ("starting") → data directory, peers open → members are heard: "ready"
-//   SIGTERM: servers finish their requests → node closes → exit 0     a second one: exit at once
+//   servers listen ("starting") → data directory, peers open → members respond: "ready"
+//   SIGTERM: servers finish their requests → node closes → exit 0     second signal: exit at once
 //   SIGTERM before the node is open: exit 0; the directory is as after a crash, which is safe
 //
 // A node that must rejoin its cluster (node/identity/) is closed and started again in this process.
@@ -23,7 +23,10 @@ import { printData, printJson } from './output.ts';
 
 export interface RunOptions {
   readonly asJson: boolean;
-  /** Stop when the IPC channel to the parent closes, so that `kvorum dev` leaves no orphans. */
+  /**
+   * Whether to stop when the IPC channel to the parent closes, so that `kvorum dev` leaves no
+   * orphans.
+   */
   readonly stopsWithParent: boolean;
 }
 
@@ -63,8 +66,8 @@ export async function runNode(config: NodeConfig, options: RunOptions): Promise<
 }
 
 /**
- * Resolves to false at the first signal, or when the parent has ended. A second signal ends the
- * process at once.
+ * Resolves to false at the first signal, or when the parent process has exited. A second signal
+ * ends the process immediately.
  */
 function untilStopped(log: Log, stopsWithParent: boolean): Promise<false> {
   return new Promise((resolve) => {
@@ -79,12 +82,12 @@ function untilStopped(log: Log, stopsWithParent: boolean): Promise<false> {
     if (!stopsWithParent) return;
     const orphaned = () => stop({ why: 'the parent process is gone' });
     process.on('disconnect', orphaned);
-    if (process.connected === false) orphaned(); // before anybody listened
+    if (process.connected === false) orphaned(); // disconnected before the listener was added
     process.channel?.unref();
   });
 }
 
-/** The reader of standard output may end or run out of disk space; the node continues. */
+/** Keeps the node running if the reader of standard output exits or runs out of disk space. */
 function ignoreOutputErrors(log: Log): void {
   process.stdout.removeAllListeners('error');
   process.stdout.on('error', ({ message: why }) => log.warn('output-not-written', { why }));

@@ -1,4 +1,5 @@
-// `kvorum safe-to-stop` tells a script whether a node may be restarted now, or waits until it may.
+// `kvorum safe-to-stop` reports whether a node may be restarted now, or waits until it may. It is
+// meant for scripts.
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, queryOf } from '../admin/http-request.ts';

@@ -12,7 +12,7 @@ const N1: MemberStatus = {
   health: { ...HEALTHY, load: { ...HEALTHY.load, busyPercent: 40 } },
 };
 
-test('a node that gets back what it lost is marked, and one that is down is not busy', () => {
+test('a rebuilding node is marked, and a node that is down shows no load', () => {
   const { health } = N1;
   const refilled = { ...health, load: { ...health.load, isRebuilding: true } };
   const rows = memberTable([
@@ -27,7 +27,7 @@ test('a node that gets back what it lost is marked, and one that is down is not 
   );
 });
 
-test('the copies that nodes share are told apart by when they last agreed', () => {
+test('the sync line shows when the replicas were last in sync', () => {
   const self = { id: 'd9fd8819', name: 'n1', stage: 'serving' } as const;
   const lineOf = (slotsDiffering: number, oldestSlotMs: number) => {
     const sync = { n2: { inSyncMs: 50_000, slotsDiffering, oldestSlotMs } };

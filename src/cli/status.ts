@@ -42,7 +42,7 @@ Exit code 3 when reads or writes of any keys are refused. KVORUM_HTTP_URL stands
 type MemberRow = StatusPage['members'][number];
 type Health = MemberRow['health'];
 
-/** Those of nodetool. Members that are gone or lost are not listed. */
+/** State letters as in nodetool. Members that are gone or lost are not listed. */
 const STATE_LETTERS = { joining: 'J', in: 'N', leaving: 'L', gone: '-', lost: '-' };
 
 const COLUMNS: readonly Column<MemberRow>[] = [
@@ -88,7 +88,10 @@ function heardText({ silentMs }: Pick<Health, 'silentMs'>): string {
   return seconds < 100 ? `${seconds.toFixed(1)}s` : `${Math.round(seconds / 60)}min`;
 }
 
-/** Nodes of the first release do not say how busy they are, nor do those that are down. */
+/**
+ * Formats the event-loop utilization, which is unknown for nodes that are down or run the first
+ * release.
+ */
 function busyText({ isAlive, health: { load } }: MemberRow): string {
   return isAlive && load.busyPercent !== undefined ? `${load.busyPercent}%` : '–';
 }
@@ -116,7 +119,7 @@ export function memberTable(members: readonly MemberRow[]): string {
   return textTable(COLUMNS, sorted);
 }
 
-/** Which dead nodes hold up slots, and since when. */
+/** Returns lines on the dead nodes that block the slot migration, with their downtime. */
 function heldUpLines({ members, moves }: StatusPage): string[] {
   const sinceOf = (name: string) => {
     const silentMs = members.find((member) => member.name === name)?.health.silentMs;
@@ -129,7 +132,10 @@ function inOrder(a: string, b: string): number {
   return a.localeCompare(b, 'en', { numeric: true });
 }
 
-/** ` (east 3 of 3, west 0 of 3)`; empty if there is only one data center. */
+/**
+ * Formats the live nodes per data center: ` (east 3 of 3, west 0 of 3)`. Empty if there is only one
+ * data center.
+ */
 function dataCentersText(members: StatusPage['members']): string {
   const names = [...new Set(members.map(({ dataCenter }) => dataCenter))].sort(inOrder);
   if (names.length < 2) return '';
@@ -147,8 +153,8 @@ function areAllServed({ isServing, reads, writes }: StatusPage): boolean {
 const IN = { state: 'in' } as const;
 
 /**
- * Adds what an older node does not tell: `state`, because its members never change, and `reads` and
- * `writes`, because without a quorum it serves only some slots.
+ * Fills in fields that older nodes do not report: `state`, because their members never change, and
+ * `reads` and `writes`, because without a quorum they serve only some slots.
  */
 function withExtents(page: StatusPage): StatusPage {
   const known = page.hasQuorum ? 'all' : 'some';
@@ -169,7 +175,8 @@ function healthLine(page: StatusPage): string {
       stdout,
     );
   }
-  // A cluster that never had more nodes is as it was made, so its missing copies are only a note.
+  // A cluster that never had more nodes is in its intended state, so its missing replicas are only
+  // a note.
   const isWell = up === members.length && page.warnings.every(({ kind }) => kind === 'copies');
   if (isWell) return styled('green', `Healthy: ${count}`, stdout);
   return styled('yellow', `Degraded: ${count}, every slot is served`, stdout);
@@ -191,8 +198,8 @@ type Engine = StatusPage['engine'];
 type Damage = Engine['damaged'][number];
 
 /**
- * Lines about the disk of the node that was asked: how full it is, when all of it was last checked,
- * and warnings.
+ * Returns lines on the queried node's disk: free space, time of the last complete scrub, and
+ * alarms.
  */
 function storageLines({ engine, self }: StatusPage): string[] {
   const alarms = [
@@ -237,8 +244,8 @@ function damageAlarm({ extent, file, ...range }: Damage): string {
 type Sync = StatusPage['sync'][string];
 
 /**
- * Lines about how far the copies of the node that was asked agree with those of the others. Empty
- * if it shares no slots or has not compared any yet.
+ * Returns lines on how far the queried node's replicas are in sync with the other nodes. Empty if
+ * it shares no slots or has not compared any yet.
  */
 export function syncLines(
   { sync, self, slotsRefilling }: Pick<StatusPage, 'sync' | 'self' | 'slotsRefilling'>,

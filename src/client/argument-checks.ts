@@ -1,10 +1,13 @@
-// Checks the arguments of a program before anything is sent. TypeScript types do not protect
+// Validates the caller's arguments before anything is sent. TypeScript types do not protect
 // JavaScript programs: an object would be stored as "[object Object]", and a misspelt option such
 // as `condtion` would be ignored, so data would be lost silently.
 
 import { KvorumError } from '../base/errors.ts';
 
-/** The bytes of a key or a value; a string becomes UTF-8. Throws BAD_OPTION for other types. */
+/**
+ * Returns the bytes of a key or a value; a string is encoded as UTF-8. Throws BAD_OPTION for other
+ * types.
+ */
 export function bytesGiven(what: 'key' | 'value', given: unknown): Buffer {
   if (typeof given === 'string') return Buffer.from(given);
   if (Buffer.isBuffer(given)) return given;
@@ -15,14 +18,19 @@ export function bytesGiven(what: 'key' | 'value', given: unknown): Buffer {
   throw badOption(`a ${what} is text or bytes, not ${kindOf(given)}`, fix);
 }
 
-/** `given`; throws BAD_OPTION if it is no array: a string would count as a list of letters. */
+/**
+ * Returns `argument` if it is an array. Throws BAD_OPTION otherwise, because a string would be
+ * treated as a list of characters.
+ */
 export function listGiven<Item>(what: string, given: readonly Item[]): readonly Item[] {
   if (Array.isArray(given)) return given;
   const fix = 'Put them in brackets, also a single one.';
   throw badOption(`${what} are an array, not ${kindOf(given)}`, fix);
 }
 
-/** Keys with their values as an array; throws BAD_OPTION if they are no pairs. */
+/**
+ * Returns key-value pairs as an array. Throws BAD_OPTION if `argument` is not an iterable of pairs.
+ */
 export function pairsGiven<Pair extends readonly unknown[]>(given: Iterable<Pair>): Pair[] {
   const pairs = Symbol.iterator in Object(given) ? [...given] : undefined;
   if (pairs?.every((pair) => Array.isArray(pair))) return pairs;
@@ -30,7 +38,7 @@ export function pairsGiven<Pair extends readonly unknown[]>(given: Iterable<Pair
   throw badOption('entries are pairs of a key and a value', fix);
 }
 
-/** Throws BAD_OPTION if `options` is no object, or has a name that is not in `known`. */
+/** Throws BAD_OPTION if `options` is not an object, or has a property that is not in `known`. */
 export function refuseUnknown(options: unknown, known: readonly string[]): void {
   if (typeof options !== 'object' || options === null) {
     const fix = `Write { ${known[0]}: … }. There are: ${known.join(', ')}.`;

@@ -17,7 +17,7 @@ test('a key goes to the owner of its slot', () => {
   }
 });
 
-test('slots move, and who has none left is asked no more', () => {
+test('slots move, and a node without slots gets no more requests', () => {
   const map = new SlotMap([row(0, 8191, 1), row(8192, 16_383, 2)]);
   map.move([[Buffer.from('h:1'), Buffer.from('h:3'), Buffer.from('0-865,867')]]);
   deepEqual(map.addresses, ['h:3', 'h:1', 'h:2']);
@@ -28,7 +28,7 @@ test('slots move, and who has none left is asked no more', () => {
   equal(map.ownerOf(Buffer.from('hello')), 'h:2');
 });
 
-test('clients have different homes where every node has every key, and otherwise none', () => {
+test('clients pick different home nodes only if every node has every key', () => {
   const [a, b, c, d] = ['h:1', 'h:2', 'h:3', 'h:4'].map(asAddress) as [Address, ...Address[]];
   const homes = [0, 0.4, 0.99].map((lot) => homeAmong([c, a, b] as Address[], lot));
   deepEqual(homes, [a, b, c]);
@@ -37,7 +37,7 @@ test('clients have different homes where every node has every key, and otherwise
   equal(homeAmong([], 0.5), undefined);
 });
 
-test('slots without a node, and replies that are no map, have no owner', () => {
+test('unassigned slots and malformed replies give no owner', () => {
   equal(new SlotMap([row(0, 100, 1)]).ownerOf(Buffer.from('foo')), undefined);
   for (const reply of [null, 'OK', [], [[0, 16_383]]]) {
     equal(new SlotMap(reply).ownerOf(Buffer.from('foo')), undefined);
@@ -47,7 +47,7 @@ test('slots without a node, and replies that are no map, have no owner', () => {
 const table = [
   ['NOREPLICAS too few [NOT_ENOUGH_REPLICAS]', 'NOT_ENOUGH_REPLICAS', 'read write'],
   ['LOADING the node starts', 'UNREACHABLE', 'read write'],
-  // The second node of two that do not agree yet where the slot is.
+  // A second MOVED, from two nodes that do not yet agree on the slot's owner.
   ['MOVED 866 h:3', 'UNREACHABLE', 'read write'],
   ['CLUSTERDOWN not served [NO_ANSWER]', 'NO_ANSWER', 'read write'],
   ['TRYAGAIN slow down [OVERLOADED]', 'OVERLOADED', 'read write'],
@@ -65,7 +65,7 @@ for (const [text, code, retried] of table) {
   });
 }
 
-test('a connection that broke before the command left did nothing, after it nobody knows', () => {
+test('a disconnect before sending has no effect; after it, it is indeterminate', () => {
   const broken = new KvorumError('UNREACHABLE', 'it broke', 'Look.');
   equal(mayRetry(failureOfConnection(broken, false), false), true);
   const sent = failureOfConnection(broken, true);
@@ -75,7 +75,7 @@ test('a connection that broke before the command left did nothing, after it nobo
   throws(() => failureOfConnection(new TypeError('a bug'), true), TypeError);
 });
 
-test('a keyspace that there is not is no reason to try elsewhere, and the fix names others', () => {
+test('an unknown keyspace is not retried, and the fix lists the existing ones', () => {
   const known = 'There are: default (0), carts (1).';
   const reply = new ReplyError(`ERR there is no keyspace "x" (${known}) [NO_SUCH_KEYSPACE]`);
   const { error } = failureOf(reply);

@@ -1,12 +1,12 @@
 // Sends requests to the cluster: first to a node that has the key, then to others if that node
 // fails, with retries until the timeout.
 //
-// In a small cluster every node has every key as a rule. There a client sends its plain requests to
-// one node, its home, since requests that arrive together cost a third: they share the messages
-// between the nodes, and the syncs. Clients choose their homes at random, and one alone cannot ask
-// for more than a node can answer. What depends on the value before goes to the owner, where such
-// requests of all clients meet. In a linearizable keyspace one node leads all slots of a small
-// cluster. So that becomes the home, and gets everything.
+// In a small cluster every node usually has every key. A client then sends its fast-path requests
+// to one node, its home node, because requests that arrive together cost a third: they share
+// inter-node messages and syncs. Clients choose their home nodes at random, and a single client
+// cannot saturate a node. Read-modify-writes go to the slot's owner, where such requests of all
+// clients meet. In a linearizable keyspace one node leads all slots of a small cluster, so that
+// node becomes the home node and gets all requests.
 
 import { ERROR_CODES, type ErrorCode, KvorumError } from '../base/errors.ts';
 import { type Address, asAddress, joinAddress, SLOT_COUNT, type Slot } from '../base/ids.ts';
@@ -20,7 +20,7 @@ export interface ClusterOptions {
   readonly keyspace: string;
   readonly login: Login | undefined;
   readonly timeoutMs: number;
-  /** Undefined: without TLS. */
+  /** TLS settings; undefined for plaintext connections. */
   readonly tls?: TlsTrust;
 }
 
@@ -29,16 +29,19 @@ export interface ClusterRequest {
   readonly key: Buffer | undefined;
   readonly words: readonly (string | Buffer | number)[];
   readonly isRead: boolean;
-  /** Whether any node that has the key serves it as well as the owner; false by default. */
+  /** Whether any replica serves the request as well as the owner does; false by default. */
   readonly isPlain?: boolean;
   readonly signal: AbortSignal | undefined;
 }
 
 const PAUSE_MS_MIN = 20;
 const PAUSE_MS_MAX = 500;
-/** The leader is looked for once in this time at most: with few copies each slot has another. */
+/**
+ * Minimum interval between searches for the leader, because with few replicas each slot may have a
+ * different leader.
+ */
 const SEEK_MS = 1_000;
-/** The usual number of copies of a key. */
+/** The default replication factor. */
 const COPIES = 3;
 
 export class Cluster {
@@ -46,14 +49,14 @@ export class Cluster {
   readonly #pool: NodePool;
   #map = new SlotMap([]);
   #mapRefresh: Promise<void> | undefined;
-  /** Chooses the home among the nodes. */
+  /** The random number that selects the home node. */
   readonly #lot = Math.random();
   #home: Address | undefined;
-  /** Slots that the home does not have. It has said so. */
+  /** Slots for which the home node has replied MOVED. */
   readonly #movedSlots = new Set<Slot>();
-  /** Whether the keyspace is linearizable. Replies tell, by their tokens. */
+  /** Whether the keyspace is linearizable, which is detected from the tokens in replies. */
   #isLinearizable = false;
-  /** Name of the node that leads such a keyspace, and when it was last looked for. */
+  /** Name of the linearizable keyspace's leader, and the time of the last search for it. */
   #leader: string | undefined;
   #soughtMs = Number.NEGATIVE_INFINITY;
 
@@ -62,13 +65,16 @@ export class Cluster {
     this.#pool = new NodePool(options, (push) => this.#onPush(push));
   }
 
-  /** Rejects if no node answers. */
+  /** Connects and reads the slot map. Rejects if no node responds. */
   async open(): Promise<void> {
     await this.send({ key: undefined, words: ['PING'], isRead: true, signal: undefined });
     await this.#refresh();
   }
 
-  /** Rejects with the last failure after the timeout, or with the reason of the signal. */
+  /**
+   * Sends a request, with retries. Rejects with the last failure after the timeout, or with the
+   * signal's abort reason.
+   */
   async send(request: ClusterRequest): Promise<RespValue> {
     const endMs = performance.now() + this.#options.timeoutMs;
     for (let attempt = 0; ; attempt++) {
@@ -79,7 +85,7 @@ export class Cluster {
       const isLate = performance.now() + pauseMs >= endMs;
       if (isLate || !mayRetry(reply, request.isRead)) throw reply.error;
       void this.#refresh();
-      // The first retry goes to another node at once, later ones follow after growing pauses.
+      // The first retry goes to another node immediately; later retries back off exponentially.
       if (attempt > 0) await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
   }
@@ -116,7 +122,9 @@ export class Cluster {
     }
   }
 
-  /** The home or the owner of the key for the first attempt, then the other nodes in turn. */
+  /**
+   * Returns the home node or the key's owner for the first attempt, then the other nodes in turn.
+   */
   #addressFor({ key, isPlain }: ClusterRequest, attempt: number): Address {
     const mayBeHome = isPlain || this.#isLinearizable;
     const first = key && ((mayBeHome && this.#homeOf(key)) || this.#map.ownerOf(key));
@@ -131,7 +139,7 @@ export class Cluster {
     return isMoved ? undefined : this.#home;
   }
 
-  /** Takes the node that has answered a read in a linearizable keyspace as the home. */
+  /** Makes the node that served a read in a linearizable keyspace the home node. */
   #noteLeader(reply: ReadonlyMap<RespValue, RespValue>): void {
     this.#isLinearizable = true;
     const nodes = reply.get('nodes');
@@ -172,8 +180,8 @@ export class Cluster {
   }
 
   /**
-   * A node says which slots others have from now on. One that stops waits until its clients have
-   * followed: what they sent to a connection that closes would be lost.
+   * Handles a node's notification that slots have new owners. A stopping node waits until its
+   * clients have switched, because requests on a closing connection would be lost.
    */
   #onPush(push: RespValue): void {
     const [kind, , moves] = Array.isArray(push) ? push : [];
@@ -194,8 +202,8 @@ export class Cluster {
 }
 
 /**
- * The node to which a client sends its plain requests; undefined if not every node has every key.
- * `lot` is a random number below 1.
+ * Returns the node to which a client sends its fast-path requests; undefined if not every node has
+ * every key. `random` is a random number below 1.
  */
 export function homeAmong(nodes: readonly Address[], lot: number): Address | undefined {
   return nodes.length > COPIES ? undefined : [...nodes].sort()[Math.floor(lot * nodes.length)];
@@ -206,8 +214,8 @@ function isFailure(reply: RespValue | Failure): reply is Failure {
 }
 
 /**
- * Rejects with the reason of the signal as soon as that is aborted. A command that was sent may
- * still be executed.
+ * Rejects with the signal's reason as soon as it is aborted. A command that was sent may still be
+ * executed.
  */
 export function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return promise;
@@ -219,7 +227,7 @@ export function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefine
 }
 
 export interface PoolOptions {
-  /** Name or number. */
+  /** Name or number of the keyspace. */
   readonly keyspace: string;
   readonly login?: Login | undefined;
   readonly timeoutMs: number;
@@ -234,7 +242,7 @@ export class NodePool {
   readonly #options: PoolOptions;
   readonly #onPush: (push: RespValue) => void;
   readonly #connections = new Map<Address, Promise<RespConnection>>();
-  /** Those of them that have selected the keyspace. They may have closed since. */
+  /** The connections that have selected the keyspace. They may have closed since. */
   readonly #ready = new Map<Address, RespConnection>();
   #isClosed = false;
 
@@ -243,13 +251,16 @@ export class NodePool {
     this.#onPush = onPush;
   }
 
-  /** The connection, if there is no need to wait for it. */
+  /** Returns the connection to a node if it is ready without waiting. */
   openTo(address: Address): RespConnection | undefined {
     const connection = this.#ready.get(address);
     return connection?.isOpen && !this.#isClosed ? connection : undefined;
   }
 
-  /** Rejects with UNREACHABLE, NO_ANSWER or CLOSED, or with the node's error about the keyspace. */
+  /**
+   * Returns the connection to a node, opening it if needed. Rejects with UNREACHABLE, NO_ANSWER or
+   * CLOSED, or with the node's error about the keyspace.
+   */
   connectionTo(address: Address): Promise<RespConnection> {
     if (this.#isClosed) return Promise.reject(closed());
     const known = this.#connections.get(address);
@@ -288,12 +299,14 @@ export class NodePool {
     const how = { timeoutMs, protocol: 3, login, tls, onPush: this.#onPush } as const;
     const connection = await RespConnection.open(address, how);
     const selecting = connection.send('SELECT', keyspace);
-    // With this a node says MOVED for what it does not have, instead of forwarding it each time.
+    // After READONLY a node replies MOVED for keys that it does not have, instead of forwarding
+    // each request.
     const readOnly = connection.send('READONLY');
     const notices = connection.send('CLIENT', 'MAINT_NOTIFICATIONS', 'ON');
     const [selected] = await Promise.all([selecting, readOnly, notices]);
     if (!(selected instanceof ReplyError)) {
-      // Later, so that no request overtakes those that have waited for it.
+      // The connection is marked ready later, so that no new request overtakes the requests that
+      // waited for it.
       setImmediate(() => this.#ready.set(address, connection));
       return connection;
     }
@@ -315,7 +328,7 @@ export class SlotMap {
   addresses: readonly Address[] = [];
   readonly #owners = new Array<Address | undefined>(SLOT_COUNT).fill(undefined);
 
-  /** `reply` is that of CLUSTER SLOTS. Malformed rows are ignored. */
+  /** Builds the map from a CLUSTER SLOTS reply. Malformed rows are ignored. */
   constructor(reply: RespValue) {
     for (const row of Array.isArray(reply) ? reply : []) {
       const [from, to, [host, port] = []] = row as [number, number, [Buffer?, number?]?];
@@ -325,7 +338,10 @@ export class SlotMap {
     this.#listOwners();
   }
 
-  /** Each row names the owner before, the one after, and slots such as `0-99,200`. */
+  /**
+   * Applies slot migrations. Each row has the old owner, the new owner, and slots such as
+   * `0-99,200`.
+   */
   move(rows: readonly RespValue[]): void {
     for (const row of rows) {
       const [, owner, slots = ''] = Array.isArray(row) ? row.map(String) : [];
@@ -338,7 +354,7 @@ export class SlotMap {
     this.#listOwners();
   }
 
-  /** Undefined if no replica of the slot is alive. */
+  /** Returns the owner of a key's slot, or undefined if no replica of the slot is alive. */
   ownerOf(key: Buffer): Address | undefined {
     return this.#owners[slotOf(key)];
   }
@@ -348,7 +364,7 @@ export class SlotMap {
   }
 }
 
-/** A failed request. `refused`: it was not executed. `lost`: that is unknown. */
+/** A failed request. `refused`: it was not executed. `lost`: whether it was executed is unknown. */
 export type Failure =
   | { readonly kind: 'refused'; readonly error: KvorumError; readonly isTransient: boolean }
   | { readonly kind: 'lost'; readonly error: KvorumError };
@@ -357,7 +373,7 @@ export type Failure =
 const TRANSIENT_WORDS = new Set([
   ...['LOADING', 'CLUSTERDOWN', 'TRYAGAIN', 'NOREPLICAS', 'MISCONF', 'MOVED'],
 ]);
-/** Codes of errors that a retry cannot change, although nothing was sent yet. */
+/** Error codes that a retry cannot fix, even though nothing was sent yet. */
 const PERMANENT_CODES = new Set<ErrorCode>([
   ...(['BAD_OPTION', 'CLOSED', 'NO_SUCH_KEYSPACE'] as const),
   ...(['LOGIN_REFUSED', 'NOT_PERMITTED'] as const),
@@ -375,10 +391,7 @@ export function failureOf(reply: ReplyError): Failure {
   return { kind: 'refused', error, isTransient: TRANSIENT_WORDS.has(reply.word) };
 }
 
-/**
- * The failure of a request whose connection broke; `wasSent` if that happened after the command was
- * sent.
- */
+/** Classifies a broken connection. `wasSent` is whether it broke after the command was sent. */
 export function failureOfConnection(cause: unknown, wasSent: boolean): Failure {
   if (!(cause instanceof KvorumError)) throw cause;
   const isFinal = PERMANENT_CODES.has(cause.code);
@@ -391,14 +404,17 @@ export function failureOfConnection(cause: unknown, wasSent: boolean): Failure {
 }
 
 /**
- * A read changes nothing, so it is always retried. A write is retried only if it was certainly not
- * executed: a second execution could undo what other clients wrote in between.
+ * Returns whether a failed request may be retried. A read changes nothing, so it may be retried
+ * after an unknown outcome. A write is retried only if it was certainly not executed, because a
+ * second execution could undo other clients' writes.
  */
 export function mayRetry(failure: Failure, isRead: boolean): boolean {
   return failure.kind === 'lost' ? isRead : failure.isTransient;
 }
 
-/** Error replies of Kvorum end with their code: `… [NOT_ENOUGH_REPLICAS]`. */
+/**
+ * Extracts the error code. Kvorum's error replies end with their code: `… [NOT_ENOUGH_REPLICAS]`.
+ */
 function codeIn({ text, word }: ReplyError): ErrorCode {
   const bracketed = /\[([A-Z_]+)\]$/.exec(text)?.[1];
   const code = ERROR_CODES.find((each) => each === bracketed);
@@ -407,7 +423,10 @@ function codeIn({ text, word }: ReplyError): ErrorCode {
   return TRANSIENT_WORDS.has(word) ? 'UNREACHABLE' : 'BAD_OPTION';
 }
 
-/** A fix is a sentence in brackets at the end, which may have others in it: `… (Ask for (a).)`. */
+/**
+ * Splits an error reply into message and fix. The fix is a trailing sentence in parentheses, which
+ * may be nested: `… (Ask for (a).)`.
+ */
 function partsOf({ text }: ReplyError): { message: string; fix?: string } {
   const message = text.replace(/^(ERR|NOPERM) /, '').replace(/ \[[A-Z_]+\]$/, '');
   const [, before, fix] = /^(.*?) \(([A-Z].*\.)\)$/.exec(message) ?? [];

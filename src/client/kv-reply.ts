@@ -1,11 +1,11 @@
-// The replies of KV.GET, KV.PUT and KV.DEL as the values that programs see. `Bytes` and
-// `CancelSignal` adapt to the types of the program that uses the client, so that a project without
-// @types/node still type-checks and sees the plain JavaScript type.
+// Converts the replies of KV.GET, KV.PUT and KV.DEL to the values that applications see. `Bytes`
+// and `CancelSignal` adapt to the application's types, so that a project without the Node.js type
+// definitions still type-checks and sees the plain JavaScript type.
 
 import { KvorumError } from '../base/errors.ts';
 import { ReplyError, type RespValue } from './reply-parser.ts';
 
-/** A Buffer; without the types of Node.js a Uint8Array, which every Buffer is. */
+/** A Buffer, or its base type Uint8Array in projects without the Node.js type definitions. */
 export type Bytes = typeof globalThis extends {
   Buffer: { isBuffer(value: unknown): value is infer NodeBuffer };
 }
@@ -32,7 +32,7 @@ export interface Read {
    */
   readonly expiresAt: number | undefined;
   readonly context: Context;
-  /** Names of the nodes that answered the read. */
+  /** Names of the nodes that responded to the read. */
   readonly nodes: readonly string[];
   /**
    * Number of siblings that the keyspace's merge function merged; undefined if there was nothing to
@@ -40,13 +40,13 @@ export interface Read {
    */
   readonly mergedFrom: number | undefined;
   /**
-   * In a linearizable keyspace a number that grows with each write of the key. Undefined if the key
-   * was never written.
+   * In a linearizable keyspace, a fencing token that grows with each write of the key. Undefined if
+   * the key was never written.
    */
   readonly token: number | undefined;
-  /** Why the merge failed; then `values` are the siblings. */
+  /** Why the merge failed. If set, `values` are the unmerged siblings. */
   readonly mergeFailed: string | undefined;
-  /** Those of `nodes` that are fallbacks for absent primaries. */
+  /** The subset of `nodes` that acted as fallbacks for unreachable primaries. */
   readonly fallbacks: readonly string[];
   /** Number of `nodes` in each data center. */
   readonly dataCenters: Readonly<Record<string, number>>;
@@ -57,15 +57,17 @@ export type Written =
   | {
       readonly isApplied: true;
       readonly context: Context;
-      /** Names of the nodes that held the write with this `durability` when the answer was sent. */
+      /** Names of the nodes that held the write with this `durability` when the reply was sent. */
       readonly nodes: readonly string[];
-      /** Those of `nodes` that are fallbacks for absent primaries. */
+      /** The subset of `nodes` that acted as fallbacks for unreachable primaries. */
       readonly fallbacks: readonly string[];
       /** Number of `nodes` in each data center. */
       readonly dataCenters: Readonly<Record<string, number>>;
       readonly durability: string;
       readonly epoch: number;
-      /** See Read.token: a lock is held by the client with the greatest one. */
+      /**
+       * The fencing token (see Read.token). A lock is held by the client with the highest token.
+       */
       readonly token: number | undefined;
     }
   /** Nothing was written: the condition did not hold, or there was no value to delete. */
@@ -123,10 +125,16 @@ function contextIn(fields: ReadonlyMap<RespValue, RespValue>): Context {
 
 type Receipt = Pick<Read, 'nodes' | 'fallbacks' | 'dataCenters'> & { readonly durability: string };
 
-/** By their field `nodes`, which only replies with the same receipt share (reply-parser.ts). */
+/**
+ * Cache of parsed receipts, keyed by the `nodes` array, which only replies with the same receipt
+ * share (reply-parser.ts).
+ */
 const receipts = new WeakMap<object, Receipt>();
 
-/** Programs get copies of its parts, because they may change them. */
+/**
+ * Returns the cached receipt of a reply. Callers must copy its parts, because applications may
+ * modify them.
+ */
 function receiptIn(fields: ReadonlyMap<RespValue, RespValue>): Receipt {
   const nodes = fields.get('nodes');
   const known = Array.isArray(nodes) && receipts.get(nodes);

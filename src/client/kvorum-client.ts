@@ -42,7 +42,7 @@ export interface ConnectOptions {
    * `redis://user:password@host:port/keyspace`. The client learns the other nodes from them.
    */
   readonly nodes: readonly string[];
-  /** Name of the user, if no URL has it. Default: `default`. */
+  /** The user name, if no URL contains it. Default: `default`. */
   readonly user?: string;
   readonly password?: string;
   /** Name or number of the keyspace. Default: `default`, which has number 0. */
@@ -50,8 +50,8 @@ export interface ConnectOptions {
   /** Timeout of a request with all its retries. Default: 5,000 ms. */
   readonly timeoutMs?: number;
   /**
-   * For nodes that are called `rediss://host:port`: the certificates (PEM) of the authorities that
-   * sign those of the nodes. Default: those that Node.js trusts.
+   * For `rediss://host:port` nodes, the CA certificates (PEM) that sign the nodes' certificates.
+   * Default: the CAs that Node.js trusts.
    */
   readonly tls?: { readonly ca?: string | Uint8Array };
 }
@@ -61,18 +61,21 @@ interface KeyRequest {
   readonly key: Key;
   readonly wanted: readonly (string | Buffer | number)[];
   readonly signal: AbortSignal | undefined;
-  /** See ClusterRequest. */
+  /** Whether this is a fast-path request; see ClusterRequest. */
   readonly isPlain: boolean;
 }
 
 const TIMEOUT_MS = 5_000;
 const ATTEMPTS_MAX = 20;
-/** The longest pause of update() after its first attempt; it doubles with each, up to the last. */
+/**
+ * Maximum backoff of update() after its first attempt. It doubles with each attempt, up to the
+ * upper limit.
+ */
 const UPDATE_PAUSE_MS_MIN = 10;
 const UPDATE_PAUSE_MS_MAX = 1_000;
 /**
- * Requests of getMany() and putMany() in flight: enough to keep every connection busy without long
- * queues.
+ * Maximum number of in-flight requests of getMany() and putMany(). It keeps every connection busy
+ * without long queues.
  */
 const IN_FLIGHT_MAX = 256;
 const SCAN_COUNT = 1_000;
@@ -86,7 +89,7 @@ const PUT_OPTIONS: readonly (keyof PutOptions)[] = [...WRITE_OPTIONS, 'ttlMs'];
 const UPDATE_OPTIONS: readonly (keyof UpdateOptions)[] = ['w', 'signal', 'ttlMs', 'attemptsMax'];
 
 /**
- * Connects to a cluster. Rejects with UNREACHABLE if no node answers, with LOGIN_REFUSED,
+ * Connects to a cluster. Rejects with UNREACHABLE if no node responds, or with LOGIN_REFUSED,
  * BAD_OPTION or NO_SUCH_KEYSPACE.
  */
 export async function connect(options: ConnectOptions): Promise<KvorumClient> {
@@ -131,7 +134,7 @@ export async function connect(options: ConnectOptions): Promise<KvorumClient> {
 export class KvorumClient {
   readonly #cluster: Cluster;
 
-  /** Use connect(). */
+  /** Clients are created with connect(). */
   private constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }
@@ -196,16 +199,16 @@ export class KvorumClient {
   }
 
   /**
-   * Reads several keys, each by itself; the results are in the order of `keys`. Rejects if one of
-   * the reads does.
+   * Reads several keys independently. The results are in the order of `keys`. Rejects if any read
+   * fails.
    */
   async getMany(keys: readonly Key[], options: ReadOptions = {}): Promise<Read[]> {
     return fanOut(listGiven('keys', keys), IN_FLIGHT_MAX, (key) => this.get(key, options));
   }
 
   /**
-   * Writes several keys, each by itself and not as a transaction. It rejects if one of the writes
-   * does; others may have been applied.
+   * Writes several keys independently, not as a transaction. Rejects if any write fails; other
+   * writes may have been applied.
    */
   async putMany(
     entries: Iterable<readonly [Key, Key]>,
@@ -229,13 +232,13 @@ export class KvorumClient {
       return this.#cluster.send({ key: undefined, words, isRead: true, signal });
     };
     let cursor = '0';
-    // With `redirect = "moved"` SCAN lists only the keys of one node.
+    // KV.SCAN is preferred, because with `redirect = "moved"` SCAN lists only the keys of one node.
     let command = 'KV.SCAN';
     do {
       const page = await send(command, cursor).catch((error) => {
         const isRefused = hasCode(error, 'BAD_OPTION') || hasCode(error, 'NOT_PERMITTED');
         if (!isRefused || command === 'SCAN') throw error;
-        // A node of an earlier release, or a user with the right to SCAN alone.
+        // Falls back to SCAN for a node of an earlier release, or a user who may only run SCAN.
         command = 'SCAN';
         return send(command, cursor);
       });
@@ -266,8 +269,8 @@ export class KvorumClient {
 }
 
 /**
- * Of those who update one key at the same time one succeeds. The others wait at random, each time
- * for longer, so that in the end they come one by one, however many they are.
+ * Waits with randomized exponential backoff. Only one of several concurrent updates of a key
+ * succeeds, so the backoff spreads the others out until they run one by one.
  */
 function pauseBefore(attempt: number): Promise<void> {
   const most = Math.min(UPDATE_PAUSE_MS_MAX, UPDATE_PAUSE_MS_MIN * 2 ** (attempt - 1));

@@ -2,7 +2,7 @@ import { deepEqual, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { destinationOf } from './node-url.ts';
 
-test('a URL says where a node is and which keyspace is meant', () => {
+test("a URL gives a node's address and the keyspace", () => {
   const cases: readonly (readonly [url: string, address: string, keyspace?: string])[] = [
     ['127.0.0.1:7001', '127.0.0.1:7001'],
     ['redis://127.0.0.1:7001/', '127.0.0.1:7001'],
@@ -30,7 +30,7 @@ test('a URL may have a password, the same for all nodes', () => {
   throws(() => destinationOf(['a:1'], undefined, { user: 'me' }), /"me" has no password/);
 });
 
-test('no part of a URL is ignored, and no password is repeated', () => {
+test('no part of a URL is ignored, and errors never show the password', () => {
   const refused: Readonly<Record<string, RegExp>> = {
     'redis://me@a:1/0': /^"redis:\/\/…@a:1\/0" has a user without a password$/,
     'redis://me:%zz@a:1': /not percent-encoded/,

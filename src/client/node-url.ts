@@ -1,17 +1,17 @@
-// Parses the addresses of nodes: `127.0.0.1:7001`, or a URL as Redis clients accept it, with the
-// keyspace as its path: `redis://127.0.0.1:7001/siblings`. A URL with parts that the client does
-// not support is refused: if they were ignored, writes could go to another place than intended.
+// Parses node addresses: `127.0.0.1:7001`, or a URL as Redis clients accept it, with the keyspace
+// as its path: `redis://127.0.0.1:7001/siblings`. A URL with unsupported parts is rejected, because
+// ignoring them could send writes to the wrong destination.
 
 import { KvorumError } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
 
 export interface Destination {
   readonly addresses: readonly Address[];
-  /** Name or number; undefined if it is not given. */
+  /** Name or number of the keyspace; undefined if none is given. */
   readonly keyspace: string | undefined;
-  /** Whether the nodes are asked with TLS: `rediss://`. */
+  /** Whether connections use TLS (`rediss://`). */
   readonly isEncrypted: boolean;
-  /** Undefined if there is no password. */
+  /** The credentials; undefined if there is no password. */
   readonly login: Login | undefined;
 }
 
@@ -20,14 +20,14 @@ export interface Login {
   readonly password: string;
 }
 
-/** As in Redis, who names no user means this one. */
+/** The user that applies if none is named, as in Redis. */
 const DEFAULT_USER = 'default';
 
 const PORT_OF_REDIS = 6379;
 
 /**
- * The addresses and the keyspace in `nodes`; `keyspace` is the one that is given separately. Throws
- * BAD_OPTION.
+ * Parses the addresses, keyspace and credentials in `nodes`. `keyspace` is the keyspace given
+ * outside the URLs. Throws BAD_OPTION.
  */
 export function destinationOf(
   nodes: readonly string[],
@@ -51,7 +51,10 @@ export function destinationOf(
   return { addresses, keyspace: chosen, isEncrypted, login: loginAmong(parsed, given) };
 }
 
-/** The login of all nodes: that in their URLs, or the one that is given separately. */
+/**
+ * Returns the credentials for all nodes, from their URLs or given separately. Throws BAD_OPTION if
+ * they differ.
+ */
 function loginAmong(places: readonly Place[], given: Partial<Login>): Login | undefined {
   const { user = DEFAULT_USER, password } = given;
   const own = password === undefined ? undefined : { user, password };
@@ -103,7 +106,7 @@ function loginOf({ username, password }: URL, shown: string): Login | undefined 
   return { user: decodedPart(username) || DEFAULT_USER, password: decodedPart(password) };
 }
 
-/** A user or password as it was before it was written into a URL. Throws BAD_OPTION. */
+/** Percent-decodes a user or password from a URL. Throws BAD_OPTION. */
 export function decodedPart(text: string): string {
   try {
     return decodeURIComponent(text);

@@ -42,23 +42,23 @@ const CASES: readonly (readonly [bytes: string, value: RespValue])[] = [
     ]),
   ],
   ['~2\r\n:1\r\n:2\r\n', new Set([1, 2])],
-  ['|1\r\n+ttl\r\n:3\r\n+OK\r\n', 'OK'], // an attribute says something about the next reply
+  ['|1\r\n+ttl\r\n:3\r\n+OK\r\n', 'OK'], // an attribute annotates the next reply
 ];
 
-test('every kind of reply, whole and byte by byte', () => {
+test('every kind of reply parses, whole and byte by byte', () => {
   for (const [bytes, value] of CASES) {
     deepEqual(repliesTo(bytes), [value], JSON.stringify(bytes));
     deepEqual(repliesTo(bytes, 1), [value], `${JSON.stringify(bytes)} byte by byte`);
   }
 });
 
-test('replies follow each other, however they are cut', () => {
+test('consecutive replies parse in chunks of any size', () => {
   const stream = CASES.map(([bytes]) => bytes).join('');
   const values = CASES.map(([, value]) => value);
   for (const chunkBytes of [1, 2, 3, 7, 16, 1000]) deepEqual(repliesTo(stream, chunkBytes), values);
 });
 
-test('a long string in small chunks', () => {
+test('a long string parses in small chunks', () => {
   const body = Buffer.alloc(1_000_000, 'x');
   const bytes = Buffer.concat([Buffer.from('$1000000\r\n'), body, Buffer.from('\r\n+OK\r\n')]);
   deepEqual(repliesTo(bytes, 1_000), [body, 'OK']);
@@ -72,7 +72,7 @@ test('values outlive the chunk that they came in', () => {
   deepEqual(replies, [Buffer.from('abc')]);
 });
 
-test('names of a map are right, whatever takes whose place', () => {
+test('map keys stay correct when cached names are evicted', () => {
   for (let i = 0; i < 2_000; i++) {
     const name = `n${i % 700}`;
     const [map] = repliesTo(`%1\r\n$${name.length}\r\n${name}\r\n:${i}\r\n`);
@@ -80,7 +80,7 @@ test('names of a map are right, whatever takes whose place', () => {
   }
 });
 
-test('a push is no reply', () => {
+test('a push is not delivered as a reply', () => {
   const replies: RespValue[] = [];
   const pushes: RespValue[] = [];
   const parser = new ReplyParser(
@@ -92,7 +92,7 @@ test('a push is no reply', () => {
   deepEqual(pushes, [['message', 1]]);
 });
 
-test('what is not the protocol is an error', () => {
+test('malformed input fails with BAD_BYTES', () => {
   const deep = '*1\r\n'.repeat(40);
   const bad = [
     'HTTP/1.1 400 Bad Request\r\n',
@@ -125,7 +125,7 @@ test('the word of an error reply is its code', () => {
   equal(new ReplyError('MOVED 1 127.0.0.1:7001').word, 'MOVED');
 });
 
-test('replies whose receipts repeat are read as each would be alone, however they are cut', () => {
+test('replies with repeated receipts parse as they would alone, in any chunks', () => {
   const bulk = (text: string) => `$${text.length}\r\n${text}\r\n`;
   const reply = fc
     .tuple(fc.nat(99), fc.nat(3), fc.nat(11), fc.integer({ min: 4, max: 6 }))

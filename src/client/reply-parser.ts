@@ -1,11 +1,11 @@
-// Parses the bytes of a server into replies, strictly by RESP2 and RESP3. Any violation of the
-// protocol throws BAD_BYTES, and then the connection must be closed.
+// A strict RESP2 and RESP3 reply parser. Any protocol violation throws BAD_BYTES, after which the
+// connection must be closed.
 //
 // Incomplete arrays wait on a stack, so no byte is parsed twice. A declared length alone never
 // causes an allocation.
 //
-// Most of a reply to KV.GET or KV.PUT is its receipt, and there are few different ones. So those
-// that were seen last are recognized by their bytes, and replies share their parts.
+// Most of a KV.GET or KV.PUT reply is its receipt, and there are few distinct receipts. The parser
+// therefore recognizes recent receipts by their bytes, and replies share the parsed parts.
 
 import { badBytes } from '../base/bytes.ts';
 
@@ -22,11 +22,11 @@ export type RespValue =
   | ReadonlySet<RespValue>;
 
 /**
- * An error reply. It is a value and not an exception, because in a pipeline or an array it concerns
- * only one answer.
+ * An error reply. It is a value rather than an exception, because in a pipeline or an array it
+ * concerns only one reply.
  */
 export class ReplyError {
-  /** The first word is the code: `ERR`, `MOVED`, `NOREPLICAS` … */
+  /** The error text. Its first word is the error code: `ERR`, `MOVED`, `NOREPLICAS` … */
   readonly text: string;
 
   constructor(text: string) {
@@ -46,17 +46,17 @@ interface Aggregate {
 
 const DEPTH_MAX = 32;
 const LINE_BYTES_MAX = 64 * 1024;
-/** The limit of Redis for a string. */
+/** The Redis limit for a string. */
 const BULK_BYTES_MAX = 512 * 1024 * 1024;
 const CR = 0x0d;
 const LF = 0x0a;
 const ZERO = 0x30;
-/** A line with more digits is read as text. */
+/** Maximum number of digits on the fast path. A longer number is parsed as text. */
 const DIGITS_MAX = 9;
-/** A server uses few different names in its maps. */
+/** Size of the cache of map keys. A server uses only a few distinct keys. */
 const NAMES_MAX = 256;
 const NAME_BYTES_MAX = 16;
-/** A receipt follows this field of a map, and has five names with their values. */
+/** The map field that precedes a receipt, which consists of five key-value pairs. */
 const BEFORE_RECEIPT = 'context';
 const RECEIPT_ITEMS = 10;
 const RECEIPT_BYTES_MAX = 512;
@@ -79,9 +79,9 @@ export class ReplyParser {
   /** The length and type of the bulk string whose body comes next; -1 if none does. */
   #bulkLength = -1;
   #bulkType = '';
-  /** The latest first. */
+  /** Recently seen receipts, newest first. */
   readonly #receipts: KnownReceipt[] = [];
-  /** Where the unknown receipt that is being read began, and at which item of its reply. */
+  /** The byte offset and item index at which the unknown receipt that is being parsed began. */
   #receipt: { readonly from: number; readonly item: number } | undefined;
 
   constructor(onReply: (reply: RespValue) => void, onPush: (push: RespValue) => void = () => {}) {
@@ -92,12 +92,12 @@ export class ReplyParser {
   /** Adds received bytes; throws BAD_BYTES. Values are copies and do not refer to `chunk`. */
   push(chunk: Buffer): void {
     this.#append(chunk);
-    // Its bytes may have moved.
+    // A partly parsed receipt is not cached, because its bytes may have moved in the buffer.
     this.#receipt = undefined;
     while (this.#bulkLength < 0 ? this.#readNumber() || this.#readLine() : this.#readBody());
   }
 
-  /** Reads the next line if it is a short number after its type, as most lines are. */
+  /** Fast path for the most common lines: a type byte followed by a short number. */
   #readNumber(): boolean {
     const bytes = this.#bytes;
     const first = this.#from + 1;
@@ -182,7 +182,7 @@ export class ReplyParser {
     return true;
   }
 
-  /** Names repeat, so each is decoded once. */
+  /** Decodes a map key, using a cache because keys repeat. */
   #nameAt(start: number, length: number): string {
     const bytes = this.#bytes;
     if (length > NAME_BYTES_MAX) return bytes.toString('utf8', start, start + length);
@@ -220,7 +220,7 @@ export class ReplyParser {
     if (top.left === 0) this.#closeFull();
   }
 
-  /** Skips a known receipt that comes next, or remembers the one that ends here. */
+  /** Skips a known receipt that comes next, or caches the receipt that ends here. */
   #afterField(reply: Aggregate): void {
     const { items } = reply;
     if (this.#receipt !== undefined) {
@@ -253,7 +253,7 @@ export class ReplyParser {
     const top = this.#stack.at(-1);
     if (top === undefined || top.left > 0) return;
     this.#stack.pop();
-    if (top.type === '|') return; // attributes: notes about the reply that follows
+    if (top.type === '|') return; // attributes only annotate the next reply
     if (top.type === '>') this.#onPush(top.items);
     else if (top.type === '%') this.#take(mapOf(top.items));
     else this.#take(top.type === '~' ? new Set(top.items) : top.items);
@@ -282,7 +282,7 @@ function isBulk(type: string): boolean {
   return type === '$' || type === '=' || type === '!';
 }
 
-/** Strings, and what has other replies in it. */
+/** Returns whether a type has a length: strings and aggregates. */
 function hasLength(type: string): boolean {
   return (
     isBulk(type) || type === '*' || type === '%' || type === '~' || type === '>' || type === '|'
@@ -294,7 +294,7 @@ interface Name {
   readonly text: string;
 }
 
-/** By a hash; a name replaces another one with the same hash. */
+/** Cache of decoded map keys, indexed by hash. A colliding key replaces the earlier one. */
 const names: (Name | undefined)[] = new Array<Name | undefined>(NAMES_MAX).fill(undefined);
 
 function isAt(name: Buffer, bytes: Buffer, start: number, length: number): boolean {

@@ -3,7 +3,7 @@
 import type { CancelSignal, Context } from './kv-reply.ts';
 
 /**
- * A key or a value: bytes, or a string, which is stored as UTF-8. Other types are refused with
+ * A key or a value: bytes, or a string, which is stored as UTF-8. Other types are rejected with
  * BAD_OPTION.
  */
 export type Key = string | Uint8Array;
@@ -13,15 +13,15 @@ export type Key = string | Uint8Array;
  * anywhere, or one of these names:
  *
  * - one: one replica
- * - quorum: more than half of all replicas
- * - local-quorum: more than half of those in the data center of the node that is asked
- * - each-quorum: more than half of those in every data center
+ * - quorum: a majority of all replicas
+ * - local-quorum: a majority of the replicas in the coordinator's data center
+ * - each-quorum: a majority of the replicas in every data center
  * - all: all replicas
  */
 export type Level = number | 'one' | 'quorum' | 'local-quorum' | 'each-quorum' | 'all';
 
 export interface ReadOptions {
-  /** The answer must be at least as new as this context: see KvorumSession. */
+  /** The result must be at least as new as this context; see KvorumSession. */
   readonly after?: Context;
   /** Replicas to read from, instead of the keyspace's R. */
   readonly r?: Level;
@@ -41,7 +41,7 @@ export interface WriteOptions {
    * `context` was read (`unchanged`).
    */
   readonly condition?: 'absent' | 'present' | 'unchanged';
-  /** Durable copies to wait for, instead of the keyspace's W. */
+  /** Replicas that must acknowledge the write, instead of the keyspace's W. */
   readonly w?: Level;
   readonly signal?: CancelSignal;
 }
@@ -52,6 +52,6 @@ export interface PutOptions extends WriteOptions {
 }
 
 export interface UpdateOptions extends Omit<PutOptions, 'context' | 'condition'> {
-  /** The most attempts if other clients write to the key at the same time. Default: 20. */
+  /** Maximum number of attempts if other clients write to the key concurrently. Default: 20. */
   readonly attemptsMax?: number;
 }

@@ -7,10 +7,10 @@ import { type Address, joinAddress } from '../base/ids.ts';
 import { ReplyError } from './reply-parser.ts';
 import { encodeCommand, RespConnection } from './resp-connection.ts';
 
-/** Far longer than a round trip within this process takes on a busy machine. */
+/** A timeout far longer than an in-process round trip on a busy machine. */
 const TIMEOUT_MS = 500;
 
-/** A server that handles each connection with `serve` and is closed after the test. */
+/** Starts a server that handles each connection with `serve` and is closed after the test. */
 async function serverThat(t: TestContext, serve: (socket: Socket) => void): Promise<Address> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
@@ -27,7 +27,7 @@ async function serverThat(t: TestContext, serve: (socket: Socket) => void): Prom
   return joinAddress('127.0.0.1', bound !== null && typeof bound === 'object' ? bound.port : 0);
 }
 
-/** The address of a server that has stopped. */
+/** Returns the address of a server that has stopped. */
 async function addressOfNobody(): Promise<Address> {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -41,7 +41,7 @@ function failsWith(code: ErrorCode) {
   return (error: unknown) => hasCode(error, code);
 }
 
-test('a command is an array of strings, by bytes', () => {
+test('a command is encoded as an array of byte strings', () => {
   const bytes = encodeCommand(['SET', 'clé', Buffer.from([255]), 7]);
   const text = '*4\r\n$3\r\nSET\r\n$4\r\ncl\u00c3\u00a9\r\n$1\r\n\u00ff\r\n$1\r\n7\r\n';
   deepEqual(bytes, Buffer.from(text, 'latin1'));
@@ -61,14 +61,14 @@ test('replies come back in the order of the commands', async (t) => {
   await rejects(connection.send('PING'), failsWith('CLOSED'));
 });
 
-test('nobody listens: UNREACHABLE', async (t) => {
+test('a refused or closed connection gives UNREACHABLE', async (t) => {
   const closed = await serverThat(t, (socket) => socket.destroy());
   await rejects(RespConnection.open(await addressOfNobody()), failsWith('UNREACHABLE'));
   const connection = await RespConnection.open(closed);
   await rejects(connection.send('PING'), failsWith('UNREACHABLE'));
 });
 
-test('a silent server: NO_ANSWER for all that wait, and for what comes after', async (t) => {
+test('a silent server gives NO_ANSWER for pending and later commands', async (t) => {
   const address = await serverThat(t, () => {});
   const connection = await RespConnection.open(address, { timeoutMs: TIMEOUT_MS });
   const both = [connection.send('PING'), connection.send('PING')];
@@ -76,7 +76,7 @@ test('a silent server: NO_ANSWER for all that wait, and for what comes after', a
   await rejects(connection.send('PING'), failsWith('NO_ANSWER'));
 });
 
-test('a silent server: NO_ANSWER also for who goes on asking', async (t) => {
+test('a silent server gives NO_ANSWER even if the client keeps sending', async (t) => {
   const address = await serverThat(t, (socket) => socket.resume());
   const connection = await RespConnection.open(address, { timeoutMs: TIMEOUT_MS });
   const failures: unknown[] = [];
@@ -88,7 +88,7 @@ test('a silent server: NO_ANSWER also for who goes on asking', async (t) => {
   await connection.close();
 });
 
-test('silence while nothing is asked is no failure', async (t) => {
+test('an idle connection does not time out', async (t) => {
   const address = await serverThat(t, (socket) => socket.on('data', () => socket.write('+OK\r\n')));
   const connection = await RespConnection.open(address, { timeoutMs: TIMEOUT_MS });
   equal(await connection.send('PING'), 'OK');
@@ -97,7 +97,7 @@ test('silence while nothing is asked is no failure', async (t) => {
   await connection.close();
 });
 
-test('another protocol, or an answer too many: UNREACHABLE', async (t) => {
+test('another protocol or a surplus reply gives UNREACHABLE', async (t) => {
   const http = await serverThat(t, (socket) =>
     socket.on('data', () => socket.write('HTTP/1.1\r\n')),
   );

@@ -15,25 +15,23 @@ import { ReplyError, ReplyParser, type RespValue } from './reply-parser.ts';
 
 export interface TlsTrust {
   /**
-   * Certificates (PEM) of the authorities that sign those of the nodes. Default: those that Node.js
+   * The CA certificates (PEM) that sign the nodes' certificates. Default: the CAs that Node.js
    * trusts.
    */
   readonly ca?: string | Uint8Array;
-  /** A certificate and its key (PEM), for a server that asks its clients for one. */
+  /** A client certificate and its key (PEM), for a server that requires one. */
   readonly cert?: string | Uint8Array;
   readonly key?: string | Uint8Array;
 }
 
 export interface ConnectionOptions {
-  /**
-   * The most time that the server may be silent while a reply is due, and that connecting may take.
-   */
+  /** Timeout for connecting, and for the server's silence while a reply is pending. */
   readonly timeoutMs?: number;
-  /** With 3 the connection begins with HELLO 3. */
+  /** The RESP version. With 3 the connection begins with HELLO 3. */
   readonly protocol?: 2 | 3;
-  /** Undefined: without TLS. */
+  /** TLS settings; undefined for a plaintext connection. */
   readonly tls?: TlsTrust;
-  /** With it the connection begins with AUTH. */
+  /** Credentials. If set, the connection begins with AUTH. */
   readonly login?: Login | undefined;
   /** Receives push messages, which are not replies (RESP3). */
   readonly onPush?: (push: RespValue) => void;
@@ -45,10 +43,12 @@ interface Waiting {
 }
 
 const TIMEOUT_MS = 5_000;
-/** Bytes around a word: `$`, its length and two line ends. */
+/** Maximum framing overhead of an argument: `$`, its length and two line endings. */
 const HEAD_BYTES_MAX = 20;
 const FIRST_BYTES = 1024;
-/** Commands leave before the end of the turn when they reach this size. */
+/**
+ * Buffered commands are flushed before the end of the event-loop tick once they reach this size.
+ */
 const SEND_EARLY_BYTES = 256 * 1024;
 const ASTERISK = 0x2a;
 const DOLLAR = 0x24;
@@ -61,7 +61,7 @@ export class RespConnection {
   #unsent: ByteWriter | undefined;
   #isConnecting = true;
   #failure: KvorumError | undefined;
-  /** When the server last said something, or took what it had to wait for. */
+  /** The time at which the server last sent data or drained the socket's write buffer. */
   #heardMs = 0;
 
   /** Rejects with UNREACHABLE, with NO_ANSWER after the timeout, or with LOGIN_REFUSED. */
@@ -110,15 +110,15 @@ export class RespConnection {
     });
   }
 
-  /** False after a failure or after close(): then commands are not sent. */
+  /** False after a failure or close(), when commands are no longer sent. */
   get isOpen(): boolean {
     return this.#failure === undefined;
   }
 
   /**
-   * Sends a command; answers the reply, which is a ReplyError for an error reply. Rejects with
-   * UNREACHABLE or NO_ANSWER if the connection fails before the reply arrives; the command may have
-   * been executed.
+   * Sends a command and resolves with the reply, which is a ReplyError for an error reply. Rejects
+   * with UNREACHABLE or NO_ANSWER if the connection fails before the reply arrives; the command may
+   * have been executed.
    */
   send(...words: readonly (string | Buffer | number)[]): Promise<RespValue> {
     const isFirst = this.#unsent === undefined;
@@ -137,7 +137,7 @@ export class RespConnection {
     });
   }
 
-  /** Sends all commands of this turn of the event loop in one system call. */
+  /** Sends all commands of this event-loop tick in one system call. */
   readonly #flush = (): void => {
     if (this.#unsent !== undefined && this.isOpen) this.#socket.write(this.#unsent.view());
     this.#unsent = undefined;
@@ -158,7 +158,10 @@ export class RespConnection {
     waiting.resolve(reply);
   }
 
-  /** Each write begins the time limit of the socket anew, although nobody may take it. */
+  /**
+   * Checks the timeout manually, because each write resets the socket's timer even if the server
+   * does not read it.
+   */
   #lookForSilence(): void {
     const isSending = this.#socket.writableLength > 0;
     if (!isSending && performance.now() - this.#heardMs >= this.#timeoutMs) this.#onSilence();
@@ -177,7 +180,7 @@ export class RespConnection {
   }
 }
 
-/** Whether a node wants a password, or another one. */
+/** Returns whether an error reply means that the password is missing or wrong. */
 export function isLoginError({ word }: ReplyError): boolean {
   return word === 'NOAUTH' || word === 'WRONGPASS';
 }
@@ -193,7 +196,7 @@ export function encodeCommand(words: readonly (string | Buffer | number)[]): Buf
   return writer.view();
 }
 
-/** Writes all of it, or throws and writes nothing. */
+/** Appends a command atomically: if it throws, nothing is written. */
 function writeCommand(writer: ByteWriter, words: readonly (string | Buffer | number)[]): void {
   const parts = words.map((word) => (Buffer.isBuffer(word) ? word : String(word)));
   let size = HEAD_BYTES_MAX;
@@ -210,7 +213,7 @@ function writeCommand(writer: ByteWriter, words: readonly (string | Buffer | num
   writer.advanceTo(at);
 }
 
-/** Returns the end. */
+/** Writes a type byte and count line. Returns the end offset. */
 function storeHead(out: Buffer, at: number, type: number, count: number): number {
   const digits = String(count);
   out[at] = type;

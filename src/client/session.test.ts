@@ -4,7 +4,7 @@ import type { Context, Read, Written } from './kv-reply.ts';
 import type { KvorumClient } from './kvorum-client.ts';
 import { KvorumSession } from './session.ts';
 
-test('an answer that comes late does not make a session forget its own write', async () => {
+test('a late response does not make a session forget its own write', async () => {
   const { promise: arrival, resolve: arrive } = Promise.withResolvers<void>();
   const answers = {
     async get(): Promise<Partial<Read>> {

@@ -1,11 +1,11 @@
 // A session always sees its own writes, and never reads anything older than it has read before,
-// whichever node answers and whatever fails. These are the guarantees "read your writes" and
+// whichever node responds and whatever fails. These are the guarantees "read your writes" and
 // "monotonic reads" of Terry et al., "Session Guarantees for Weakly Consistent Replicated Data",
 // PDIS 1994.
 //
 // The session remembers the context of each key that it used and sends it with the next read. A
-// node that knows less asks other replicas, or answers that it cannot serve the read. Requests for
-// the same key run one after the other, because an answer that comes late has an older context.
+// node with an older version queries other replicas, or replies that it cannot serve the read.
+// Requests for the same key are serialized, because a late response would have an older context.
 
 import { KvorumError } from '../base/errors.ts';
 import { bytesGiven } from './argument-checks.ts';
@@ -16,11 +16,14 @@ import type { Key, PutOptions, ReadOptions, WriteOptions } from './request-optio
 export type SessionToken = readonly (readonly [key: string, context: Context])[];
 
 /**
- * A session remembers this many keys and forgets the least recently used first. A context has about
- * 30 bytes.
+ * Maximum number of keys that a session remembers; the least recently used are evicted first. A
+ * context has about 30 bytes.
  */
 const KEYS_MAX = 10_000;
-/** So many are forgotten at once: to find the oldest of a map after a removal takes long. */
+/**
+ * Number of keys evicted at once, because finding the oldest entry of a Map after a removal is
+ * slow.
+ */
 const SPARE_MAX = 100;
 
 /** The requests of a client that a session uses. */
@@ -34,10 +37,10 @@ export class KvorumSession {
   readonly #client: SessionClient;
   /** Contexts by key in base64; the most recently used key is the last. */
   readonly #contexts: Map<string, Context>;
-  /** By key: the last request that is not over. */
+  /** Maps each key to its last pending request. */
   readonly #underWay = new Map<string, Promise<unknown>>();
 
-  /** Use KvorumClient.session(). */
+  /** Sessions are created with KvorumClient.session(). */
   constructor(client: SessionClient, token: SessionToken = []) {
     this.#client = client;
     this.#contexts = new Map(tokenGiven(token));
@@ -47,7 +50,10 @@ export class KvorumSession {
     return [...this.#contexts];
   }
 
-  /** Rejects with NO_ANSWER also if all reachable replicas know less than the session has seen. */
+  /**
+   * Reads a key. Also rejects with NO_ANSWER if all reachable replicas are older than what the
+   * session has seen.
+   */
   async get(key: Key, options: Omit<ReadOptions, 'after'> = {}): Promise<Read> {
     return this.#inTurn(nameOf(key), async (name) => {
       const read = await this.#client.get(key, { ...options, after: this.#contexts.get(name) });

@@ -1,5 +1,5 @@
-// ACL files of real servers are loaded, and each user must then have exactly the rights that the
-// server gives that user. The files are written by ACL SAVE while the test runs.
+// Loads ACL files of real servers and checks that each user has exactly the permissions that the
+// server grants. ACL SAVE writes the files while the test runs.
 
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -55,7 +55,10 @@ const COMMANDS = [
   ...['CLIENT ID', 'CLIENT LIST', 'CONFIG GET port', 'PUBLISH a1 x', 'INFO'],
   ...['SWAPDB 0 1', 'EVAL return 0', 'WATCH a1', 'KEYS *', 'RANDOMKEY', 'PING'],
 ];
-/** Commands that may be denied although the server allows them, and what the server is asked. */
+/**
+ * Maps commands that Kvorum may deny although the server allows them to the equivalent command that
+ * is checked on the server.
+ */
 const AT_MOST = {
   'KV.GET a1': 'GET a1',
   'KV.EXPLAIN b1': 'GET b1',
@@ -63,7 +66,7 @@ const AT_MOST = {
   'KV.DEL a1': 'DEL a1',
   'KV.SCAN 0': 'SCAN 0',
   'WAIT 0 0': 'WAIT 0 0',
-  // Valkey checks only the target database of these two.
+  // Valkey checks only the target database of COPY and MOVE.
   'COPY a1 a2 DB 1': 'COPY a1 a2 DB 1',
   'MOVE a1 1': 'MOVE a1 1',
 };
@@ -83,7 +86,7 @@ for (const tool of ['redis7', 'redis8', 'valkey9'] as const) {
       const name = Buffer.from(`à${index}`);
       return words.map((rule) => client.call('ACL', 'SETUSER', name, Buffer.from(rule, 'latin1')));
     });
-    // The servers refuse some rules: `~a*` after `~*`, or those of another server.
+    // The servers reject some rules: `~a*` after `~*`, or rules specific to another server.
     await Promise.allSettled(changes);
     await ask('SAVE');
     const users = await parse(readFileSync(path));
@@ -123,7 +126,7 @@ test('rules about modules are accepted', async () => {
   ok(user !== undefined && !new Rights(user, CATALOG).allows('get'));
 });
 
-test('a typing error is reported with its line', async () => {
+test('a typo is reported with its line', async () => {
   const typos = ['-flushal', '-@dangerus', '-kv.dle', '-config.set', '-config|sett', '-select|1'];
   for (const typo of [...typos, '+client|nope', 'db=one', 'db=', 'alldb', '+get|']) {
     await rejects(parse(`# users\n\nuser app on +@all ${typo}`), (error: Error) => {

@@ -1,5 +1,5 @@
-// Reads an ACL file, as ACL SAVE of Redis 7, Redis 8 or Valkey 9 writes it or a person types it in
-// the same form. Each line is `user NAME RULES`.
+// Parses an ACL file, written by hand or by ACL SAVE of Redis 7, Redis 8 or Valkey 9. Each line is
+// `user NAME RULES`.
 
 import { isUtf8 } from 'node:buffer';
 import { newUser, type User } from '../access/user.ts';
@@ -14,12 +14,15 @@ import { decoded, misleadingCharacterIn } from './text-file.ts';
 export type HashPasswords = (name: string, rules: readonly string[]) => Promise<string[]>;
 
 const LINE_FIX = 'A line is: user NAME on >PASSWORD ~KEYS +COMMANDS (docs/access.md).';
-/** ACL SAVE writes the channels of every user, and no password in plain text. */
+/**
+ * Matches a line written by ACL SAVE, which always includes the user's channels and never a
+ * plaintext password.
+ */
 const SAVED_LINE = /^user [^ ]+ o(n|ff) (?!(.* )?>)(.* )?(resetchannels|&\*) /;
-/** A no-break space where a space was meant, as text that was copied from a web page has it. */
+/** Matches a no-break space between two rules, which is common in text copied from a web page. */
 const GLUED_RULE = /\u00A0([~&>#(]|%[RW]+~|[+-]@?[a-z])/;
 
-/** `path` is for messages. Rejects with BAD_OPTION. */
+/** Parses the users of an ACL file. `path` is used in error messages. Rejects with BAD_OPTION. */
 export async function parseAclFile(
   bytes: Buffer,
   path: string,
@@ -46,8 +49,9 @@ export async function parseAclFile(
 }
 
 /**
- * The lines as byte strings. Names and patterns may be any bytes, and ACL SAVE writes them as they
- * are. In a typed line, bytes that are not UTF-8 mean a legacy code page, which is refused.
+ * Splits the file into lines, as byte strings. Names and patterns may be arbitrary bytes, which ACL
+ * SAVE writes unchanged. In a hand-written line, invalid UTF-8 indicates a legacy code page and is
+ * rejected.
  */
 function splitLines(bytes: Buffer, path: string): string[] {
   if (utf16Form(bytes) === undefined && !bytes.includes(0) && !isUtf8(bytes)) {

@@ -4,7 +4,7 @@ import { didYouMean, nearestName } from './config-errors.ts';
 
 const KNOWN = ['node-id', 'listen', 'http', 'capacity', 'cluster', 'cluster-name'];
 
-test('the nearest name, within a third of the letters', () => {
+test('suggests the nearest name if at most a third of the letters differ', () => {
   const cases = [
     ['lisen', 'listen'],
     ['listne', 'listen'], // swapped neighbours are one edit
@@ -19,7 +19,7 @@ test('the nearest name, within a third of the letters', () => {
   for (const [typed, nearest] of cases) equal(nearestName(typed, KNOWN), nearest, typed);
 });
 
-test('the sentence names all when none is near', () => {
+test('lists all names when none is close', () => {
   equal(didYouMean('htpp', KNOWN), 'Did you mean http?');
   equal(didYouMean('zebra', ['a1', 'b2']), 'Known are: a1, b2.');
   equal(didYouMean('on', ['off', 'required']), 'Known are: off, required.');

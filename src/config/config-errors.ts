@@ -1,7 +1,6 @@
-// Collects all errors of a configuration, so that people can correct them at once instead of one at
-// each start. allOf() and eachOf() read independent parts, continue after an error, and throw
-// everything that they found as one error. For a misspelt name, didYouMean() suggests the one that
-// was probably meant.
+// Collects all errors of a configuration, so that users can correct them together instead of one
+// per start. allOf() and eachOf() parse independent parts, continue after an error, and throw all
+// errors as one. didYouMean() suggests a correction for a misspelt name.
 
 import { KvorumError, lineOf } from '../base/errors.ts';
 
@@ -15,7 +14,10 @@ class Faults extends KvorumError {
   }
 }
 
-/** The result of each function, under its name. Throws the errors of all of them. */
+/**
+ * Runs every reader and returns the results under the readers' names. Throws the errors of all
+ * failed readers together.
+ */
 export function allOf<Result extends object>(
   readers: {
     readonly [Name in keyof Result]: () => Result[Name];
@@ -34,7 +36,7 @@ export function allOf<Result extends object>(
   return Object.fromEntries(results);
 }
 
-/** The results for a list, with the errors of all items. */
+/** Maps a list with `read`. Throws the errors of all failed items together. */
 export function eachOf<Item, Result>(
   items: readonly Item[],
   read: (item: Item, index: number) => Result,
@@ -42,7 +44,7 @@ export function eachOf<Item, Result>(
   return Object.values(allOf(items.map((item, index) => () => read(item, index))));
 }
 
-/** The errors of the configuration in `error`; any other error is thrown again. */
+/** Returns the configuration errors contained in `error`. Rethrows any other error. */
 export function faultsIn(error: unknown): readonly KvorumError[] {
   if (error instanceof Faults) return error.all;
   if (error instanceof KvorumError) return [error];
@@ -59,8 +61,8 @@ function asOne(faults: readonly KvorumError[]): KvorumError {
 }
 
 /**
- * Combines errors in the order of the file, at most one for each location, because further ones
- * mostly follow from the first. `path` is that of the file.
+ * Combines errors in file order, keeping only the first per location because further errors usually
+ * follow from it. `path` is the path of the configuration file.
  */
 export function sorted(faults: readonly KvorumError[], path: string): KvorumError {
   const byPlace = new Map<string | number, KvorumError>();
@@ -72,18 +74,21 @@ export function sorted(faults: readonly KvorumError[], path: string): KvorumErro
   return asOne([...byPlace.values()].sort((a, b) => line(a) - line(b)));
 }
 
-/** The line that a message names, as in kvorum.toml:12. */
+/** Returns the line number in an error message, as in kvorum.toml:12. */
 function lineIn({ message }: KvorumError, path: string): number | undefined {
   const [, after = ''] = message.split(`${path}:`);
   return /^\d+/.test(after) ? Number.parseInt(after, 10) : undefined;
 }
 
-/** With two edits a word of four letters becomes another one: `port` is not `host`. */
+/**
+ * Words up to this length allow only one edit, because two edits make a different word: `port` is
+ * not `host`.
+ */
 const SHORT_WORD = 4;
 
 /**
- * The nearest known name, if it differs by at most two edits or a third of its letters; a short one
- * by one edit.
+ * Returns the nearest known name if it differs by at most two edits or a third of its letters, or
+ * by one edit for a short name.
  */
 export function nearestName(typed: string, known: Iterable<string>): string | undefined {
   let nearest: string | undefined;
@@ -98,14 +103,16 @@ export function nearestName(typed: string, known: Iterable<string>): string | un
   return nearest;
 }
 
-/** A sentence for the `fix` of an error. It suggests the nearest name, or lists all of them. */
+/**
+ * Returns a sentence for an error's `fix` that suggests the nearest name, or lists all known names.
+ */
 export function didYouMean(typed: string, known: readonly string[]): string {
   const nearest = nearestName(typed, known);
   if (nearest !== undefined) return `Did you mean ${nearest}?`;
   return `Known are: ${known.join(', ')}.`;
 }
 
-/** The Levenshtein distance, with a swap of two adjacent letters as one edit. */
+/** Returns the Levenshtein distance, counting a swap of two adjacent letters as one edit. */
 function editsBetween(a: string, b: string): number {
   let before: number[] = [];
   let previous = Array.from({ length: b.length + 1 }, (_, i) => i);

@@ -1,5 +1,5 @@
-// Configuration files in the forms in which people write and save them: each must give the same
-// configuration, or an error that names the line.
+// Tests the ways in which people write and save configuration files. Each variant must give the
+// same configuration, or an error that names the line.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -39,7 +39,7 @@ async function readAs(t: TestContext, content: string | Buffer, environment = {}
   return readNodeConfig({ config: path }, environment);
 }
 
-/** Replaces one spelling by another; the first must occur. */
+/** Returns the clean configuration with each `from` replaced by `to`. Every `from` must occur. */
 function spelt(...changes: readonly (readonly [string, string])[]): string {
   return changes.reduce((text, [from, to]) => {
     ok(text.includes(from), from);
@@ -47,7 +47,7 @@ function spelt(...changes: readonly (readonly [string, string])[]): string {
   }, CLEAN);
 }
 
-test('one configuration, however it is saved and spelt', async (t) => {
+test('encoding and spelling do not change the configuration', async (t) => {
   const clean = await readAs(t, CLEAN);
   const forms: Readonly<Record<string, string | Buffer>> = {
     'UTF-16 with CR LF': Buffer.from(`\uFEFF${spelt(['\n', '\r\n'])}`, 'utf16le'),
@@ -66,7 +66,7 @@ test('one configuration, however it is saved and spelt', async (t) => {
   }
 });
 
-test('what cannot be read as one thing is refused with line, cause and cure', async (t) => {
+test('invalid or ambiguous input is rejected with line, cause and fix', async (t) => {
   const [SPACE, ZERO_WIDTH] = ['\u00A0', '\u200B'];
   const cases: readonly (readonly [content: string | Buffer, says: RegExp])[] = [
     ['', /kvorum\.toml is empty[\s\S]*without --config/],
@@ -142,7 +142,7 @@ test('what cannot be read as one thing is refused with line, cause and cure', as
   }
 });
 
-test('a directory that is called as for a shell is taken if it is there', async (t) => {
+test('a directory name with shell syntax is accepted if the directory exists', async (t) => {
   const [before, here] = [process.cwd(), await mkdtemp(join(tmpdir(), 'kvorum-config-'))];
   process.chdir(here);
   t.after(async () => {
@@ -153,7 +153,7 @@ test('a directory that is called as for a shell is taken if it is there', async 
   equal((await readAs(t, 'data = "~"')).dataDirectory, '~');
 });
 
-test('quotes of an environment file are no part of a value', async (t) => {
+test('quotes from an environment file are not accepted as part of a value', async (t) => {
   await rejects(readAs(t, CLEAN, { KVORUM_DATA: '"/var/lib/kvorum"' }), {
     message: 'KVORUM_DATA is "/var/lib/kvorum", quotes and all',
   });
@@ -161,7 +161,7 @@ test('quotes of an environment file are no part of a value', async (t) => {
   deepEqual(storage, { memoryBytes: 1024 ** 3 });
 });
 
-test('addresses as people write them are answered with the right one', async () => {
+test('a malformed address is rejected with the correct form', async () => {
   const cases: Readonly<Record<string, RegExp>> = {
     7001: /Write 127\.0\.0\.1:7001/,
     ':7001': /Write 127\.0\.0\.1:7001/,

@@ -1,6 +1,6 @@
-// Reads a configuration file in TOML and checks it against the schema. An unknown key is an error
-// that suggests the nearest known one, because ignoring a setting silently would be worse than
-// refusing it.
+// Reads a TOML configuration file and validates it against the schema. An unknown key is an error
+// that suggests the nearest known key, because silently ignoring a setting would be worse than
+// rejecting it.
 //
 // This file is loaded only if a configuration file is used, because loading the schema library
 // takes 0.1 seconds.
@@ -17,10 +17,10 @@ import { characterName, isSameKey, lineOfValue, readTextFile, type TomlPath } fr
 
 /** A configuration and the locations of its values. */
 export interface ReadConfig {
-  /** The configuration without its faulty values. */
+  /** The configuration without its invalid values. */
   readonly config: ConfigFile;
   readonly faults: readonly KvorumError[];
-  /** The location of a value, or of the table that lacks it: `kvorum.toml:12`. */
+  /** Returns the location of a value, or of its table if the value is missing: `kvorum.toml:12`. */
   readonly at: (...path: TomlPath) => string;
 }
 
@@ -45,7 +45,7 @@ export function readConfigFile(path: string): ReadConfig {
 }
 
 /**
- * Removes faulty values. Missing required values become blank, so that the rest of their table can
+ * Removes invalid values. Missing required values become blank, so that the rest of their table can
  * be checked.
  */
 function withoutFaulty(config: unknown, wrong: readonly TomlPath[]): ConfigFile {
@@ -78,8 +78,8 @@ function textOf(path: string): string {
 const KEY_AND_VALUE = /^\s*[\w-]+\s*[=:]/;
 
 /**
- * Parses the text. A faulty line is reported and skipped, so that the lines after it are checked
- * too.
+ * Parses the TOML text. An invalid line is reported and skipped, so that the following lines are
+ * checked too.
  */
 function parseToml(path: string, text: string): unknown {
   const lines = text.split('\n');
@@ -106,8 +106,8 @@ function pathOf({ instancePath }: SchemaError): TomlPath {
 }
 
 /**
- * The errors of each value together: one that may have several forms has an error for each. What is
- * wrong within a table makes no error of the table.
+ * Groups schema errors by value, because a value with several allowed forms has one error per form.
+ * A table's own error is dropped if there is an error inside the table.
  */
 function byValue(errors: readonly SchemaError[]): [SchemaError, ...SchemaError[]][] {
   const groups = new Map<string, [SchemaError, ...SchemaError[]]>();
@@ -135,7 +135,8 @@ function schemaError(forms: [SchemaError, ...SchemaError[]], at: Placed['at']): 
     const fix = `Begin each of them with [[${path[0]}]], two brackets.`;
     return badOption(`${path[0]} in ${at(...path)} is no list of tables`, fix);
   }
-  // Numbers and words such as true are taken for texts wherever a text is wanted.
+  // Numbers and booleans are accepted wherever a string is expected, so they are not listed
+  // separately.
   const isText = forms.some(({ params }) => Object(params).type === 'string');
   const plain = forms.filter(({ params }) => !/number|boolean/.test(Object(params).type));
   const must = (isText ? plain : forms).map(formText).join(', or ');
@@ -151,7 +152,7 @@ const TYPE_TEXTS: Readonly<Record<string, string>> = {
   array: 'a list',
 };
 
-/** What a value must be, as the words after "must be". */
+/** Describes the form that a value must have, to follow the words "must be". */
 function formText({ keyword, message, params }: SchemaError): string {
   const { allowedValues, type } = params as Readonly<Record<string, string[]>>;
   if (allowedValues !== undefined) return `one of: ${allowedValues.join(', ')}`;
@@ -159,7 +160,7 @@ function formText({ keyword, message, params }: SchemaError): string {
   return TYPE_TEXTS[String(type)] ?? message.replace(/^must be /, '');
 }
 
-/** The path as people write it: `members[2].capacity`. */
+/** Formats a TOML path as `members[2].capacity`. */
 export function pathText(path: TomlPath): string {
   return path.reduce<string>((place, key) => {
     if (typeof key === 'number') return `${place}[${key}]`;
@@ -170,9 +171,9 @@ export function pathText(path: TomlPath): string {
 /** A value's path and its location in the file. */
 export interface Placed {
   readonly path: TomlPath;
-  /** The location for messages: `kvorum.toml:12`. */
+  /** Returns the location for error messages: `kvorum.toml:12`. */
   readonly at: (...path: TomlPath) => string;
-  /** The errors that were found so far. */
+  /** The errors found so far. */
   readonly faults: KvorumError[];
 }
 
@@ -184,16 +185,16 @@ interface SchemaNode {
   readonly items?: object;
   readonly anyOf?: readonly object[];
   readonly enum?: readonly unknown[];
-  /** Marks a text that is taken exactly as written. */
+  /** Marks a string that is used exactly as written, without normalization. */
   readonly holds?: 'name' | 'path';
 }
 
 const NUMBER = /^\s*[+-]?\d+(\.\d+)?\s*$/;
 
 /**
- * Converts a value to the spelling of the schema: `Node_ID` to node-id, "Fast Write" to fast-write,
- * "3" to 3. Ambiguous values are left for the schema to refuse. Unknown and repeated keys, and
- * names with invisible or misleading characters, are reported as errors.
+ * Normalizes a value to the spelling of the schema: `Node_ID` to node-id, "Fast Write" to
+ * fast-write, "3" to 3. Ambiguous values are left for the schema to reject. Unknown and repeated
+ * keys, and names with invisible or misleading characters, are reported as errors.
  */
 export function fitted(value: unknown, schema: SchemaNode, place: Placed): unknown {
   if (Array.isArray(value)) {
@@ -202,7 +203,8 @@ export function fitted(value: unknown, schema: SchemaNode, place: Placed): unkno
     return value.map((each, index) => fitted(each, items, below(place, index)));
   }
   if (typeof value === 'string') return fittedText(value, schema, place);
-  // Checked as a text, so that the error for `ttl = 30` says what it lacks: a unit.
+  // The number is validated as a string, so that the error for `ttl = 30` says that the unit is
+  // missing.
   if (typeof value === 'number' && schema.type === 'string') return String(value);
   if (typeof value !== 'object' || value === null) return value;
   if (schema.anyOf !== undefined) {
@@ -272,7 +274,8 @@ function unknownKey(key: string, value: unknown, { path, at, known }: UnknownKey
   const list = lists.find((each) => {
     return Object.keys(ConfigSchema.properties[each].items.properties).includes(key);
   });
-  // `name` and `listen` are keys of a member, and at the top somebody means this node.
+  // `name` and `listen` are member keys, but at the top level they are probably meant for this
+  // node.
   if (list !== undefined && settingMeant(key) === undefined) {
     return badOption(why, `${key} is a key of ${list}: write it below a line [[${list}]].`);
   }
@@ -291,14 +294,14 @@ function below({ path, ...file }: Placed, key: string | number): Placed {
 }
 
 const QUOTES = /[\u2018-\u201F\u00AB\u00BB\u2039\u203A\u2032\u2033\u0060\u00B4\uFF02\uFF07]/;
-/** A value without quotes, `listen = 127.0.0.1:7001`, with or without a comment. */
+/** Matches an unquoted value, `listen = 127.0.0.1:7001`, with or without a comment. */
 const BARE_VALUE = /^\s*([\w-]+)\s*=\s*([^"'#[{\s][^"'#]*?)\s*(?:#.*)?$/;
-/** As in YAML, or with a space alone as in redis.conf. */
+/** Matches a setting without "=": `key: value` as in YAML, or `key value` as in redis.conf. */
 const NO_EQUALS = /^\s*([a-z][\w-]*)(?:\s*:\s*|\s+(?![\s=]))(.*?)\s*$/i;
 
 /**
- * Converts an error of the TOML parser into a BAD_OPTION that people understand without knowing
- * TOML: it names the line, what is wrong in it, and the correct line.
+ * Converts a TOML parser error into a BAD_OPTION that requires no knowledge of TOML: it names the
+ * line, the problem and the corrected line.
  */
 export function tomlError(path: string, text: string, error: unknown) {
   const [said = ''] = messageOf(error).split('\n');
@@ -309,7 +312,7 @@ export function tomlError(path: string, text: string, error: unknown) {
 }
 
 interface Cause {
-  /** The correction; undefined if only the message of the parser is known. */
+  /** Description of the problem; undefined if only the parser's message is known. */
   readonly why?: string;
   readonly fix: string;
 }
@@ -360,7 +363,7 @@ function causeOf(line: string, index: number, said: string): Cause {
   return { fix: 'Correct the line; text stands in quotes, tables in [[two brackets]].' };
 }
 
-/** A value as TOML has it. */
+/** Formats a value as TOML, adding quotes if needed. */
 function valueText(value: string): string {
   if (/^(true|false)$/i.test(value)) return value.toLowerCase();
   return /^["'[{]|^[+-]?\d+(\.\d+)?$/.test(value) ? value : `"${value}"`;

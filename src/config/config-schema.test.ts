@@ -8,7 +8,7 @@ import { addSettingFlags, variableOf } from './node-setting.ts';
 
 const PAGE = readFileSync(new URL('../../docs/configuration.md', import.meta.url), 'utf8');
 
-/** The cells of a table, line by line, without the marks of code. */
+/** Returns the cells of the table below a heading, row by row, without backticks. */
 function rowsBelow(heading: string): string[][] {
   const [, section = ''] = PAGE.split(`\n## ${heading}\n`);
   const lines = section.split('\n## ')[0]?.match(/^\| `.*\|$/gm) ?? [];

@@ -14,12 +14,12 @@ import { EVICTION_POLICIES, type EvictionPolicy } from '../protocol/size-limit.t
 import { NODE_SETTINGS, type SettingName } from './node-setting.ts';
 
 const Text = Type.String({ minLength: 1 });
-/** Taken exactly as written: see config-file.ts. */
+/** Names and paths are used exactly as written; see config-file.ts. */
 const Name = Type.String({ minLength: 1, holds: 'name' });
 const Path = Type.String({ minLength: 1, holds: 'path' });
 const Count = Type.Integer({ minimum: 1 });
 const Copies = Type.Integer({ minimum: 1, maximum: COPIES_MAX });
-/** The number of all copies, or the number in each data center by its name. */
+/** The replication factor: a total, or a count per data center name. */
 const Placement = Type.Union([Copies, Type.Record(Type.String(), Copies)]);
 const Level = Type.Union([Copies, Type.Enum([...LEVEL_NAMES] as LevelName[])]);
 
@@ -64,7 +64,7 @@ const KeyspaceSchema = Type.Object(
 
 /** The values of settings are checked in node-config.ts, together with flags and variables. */
 const SettingValue = Type.Union([Type.String(), Type.Number(), Type.Boolean()]);
-/** A text with commas between the items, as in a flag, or a list of them. */
+/** A list setting: a comma-separated string as in a flag, or an array. */
 const SettingList = Type.Optional(
   Type.Union([Type.String(), Type.Number(), Type.Boolean(), Type.Array(Text)]),
 );

@@ -43,7 +43,7 @@ test('the file may list the nodes to join', async (t) => {
   deepEqual((await readNodeConfig({ config }, {})).join, ['10.0.0.1:7001', '10.0.0.2:7001']);
 });
 
-test('others are told where they reach it', async () => {
+test('a joining node advertises the address at which other nodes reach it', async () => {
   const everywhere = { ...JOIN, listen: '0.0.0.0:7004', insecureNoAuth: true };
   const { clientBind, httpBind, member } = await readNodeConfig(
     { ...everywhere, http: '0.0.0.0:8100', advertise: 'n4.example.org' },
@@ -57,7 +57,7 @@ test('others are told where they reach it', async () => {
   await refused(everywhere, /cannot reach this one at 0\.0\.0\.0:7004[\s\S]*--advertise/);
 });
 
-test('nodes of the list and later ones may have the same settings', async () => {
+test('listed nodes and later joiners may share the same settings', async () => {
   const cluster = 'kv-0=kv-0.kv:7001,kv-1=kv-1.kv:7001,kv-2=kv-2.kv:7001';
   const all = { cluster, join: 'kv:8001', listen: '0.0.0.0:7001', insecureNoAuth: true };
   for (const [nodeId, isListed] of [['kv-1', true] as const, ['kv-3', false] as const]) {
@@ -77,7 +77,7 @@ test('nodes of the list and later ones may have the same settings', async () => 
   await refused({ ...placed, nodeId: 'kv-1', rack: 'a' }, /--rack would be known/);
 });
 
-test('what cannot be meant is refused', async () => {
+test('contradictory or incomplete join settings are rejected', async () => {
   await refused({ join: '127.0.0.1:7001' }, /--join: .* a name of its own[\s\S]*--node-id/);
   await refused({ ...JOIN, join: '127.0.0.1' }, /--join: "127\.0\.0\.1" is not an address/);
   await refused({ advertise: 'n1.example.org' }, /--advertise is for nodes that join/);

@@ -1,5 +1,5 @@
-// The keyspaces of a node: those in its configuration file, and the built-in ones that the file
-// does not define itself. Impossible definitions are refused before the node starts.
+// Builds the keyspaces of a node from its configuration file, plus the built-in keyspaces that the
+// file does not override. Invalid definitions are rejected before the node starts.
 
 import { dirname, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -26,7 +26,7 @@ import { byteSize, durationMs } from './node-setting.ts';
 import { parseSizeLimit, SIZE_LIMIT_SETTINGS } from './size-limit-config.ts';
 import { isSameKey } from './text-file.ts';
 
-/** A name begins with a letter, because digits are the number of a keyspace. */
+/** A keyspace name must begin with a letter, because digits would be read as a keyspace number. */
 const NAME = /^[A-Za-z][A-Za-z0-9_.-]{0,63}$/;
 
 const MIB = 1024 ** 2;
@@ -39,8 +39,8 @@ const OBJECT_BYTES_MIN = MIB;
 const OBJECT_BYTES_OF_ALL_COPIES = 21 * MIB;
 
 /**
- * The built-in keyspaces, ordered by number. A file that defines the number or the name of one
- * replaces it. They have the copies and data centers of the default keyspace, so adding or removing
+ * The built-in keyspaces, ordered by number. A file overrides a built-in keyspace by defining its
+ * number or name. They have the replica placement of the default keyspace, so adding or removing
  * them moves no keys, and nodes with and without them can form a cluster.
  */
 const BUILT_IN: readonly KeyspaceTable[] = [
@@ -49,12 +49,12 @@ const BUILT_IN: readonly KeyspaceTable[] = [
 
 /** The source of the keyspaces, so that errors can name the line. */
 export interface KeyspaceSource {
-  /** Path of the file; modules are relative to it. */
+  /** Path of the configuration file. Module paths are relative to it. */
   readonly path: string;
   readonly at: ReadConfig['at'];
 }
 
-/** Throws BAD_OPTION. */
+/** Builds all keyspaces, ordered by number. Throws BAD_OPTION. */
 export function keyspacesOf(tables: readonly KeyspaceTable[], source: KeyspaceSource): Keyspace[] {
   const { path, at } = source;
   const keyspaces = eachOf(tables, (table, index) => {
@@ -92,7 +92,7 @@ export function keyspacesOf(tables: readonly KeyspaceTable[], source: KeyspaceSo
   return keyspaces.sort((a, b) => a.number - b.number);
 }
 
-/** The name and location of a keyspace, or of one of its keys, for messages. */
+/** Returns the name and location of a keyspace, or of one of its keys, for error messages. */
 type Where = (key?: keyof KeyspaceTable) => string;
 
 function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace {
@@ -128,7 +128,7 @@ function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace 
   };
 }
 
-/** Settings that would weaken what a linearizable keyspace promises. */
+/** Rejects settings that would weaken the guarantees of a linearizable keyspace. */
 function refuseForLinearizable(table: KeyspaceTable, where: Where): void {
   if (table.consistency !== 'linearizable') return;
   const { durability, merge, preset, quorum, r, w } = table;
@@ -231,12 +231,15 @@ export interface Conflicts {
 }
 
 /**
- * With a higher limit a read with siblings could delay its client longer than a node that is down.
+ * Maximum merge time limit. With a higher limit, a read with siblings could delay its client longer
+ * than a node failure does.
  */
 const LIMIT_MS_MAX = 1_000;
 const MODULE = /[\\/]|\.[cm]?[jt]s$/;
 
-/** `file` contains the table; paths are relative to it. Throws BAD_OPTION. */
+/**
+ * Parses the conflict rule of a keyspace. Module paths are relative to `file`. Throws BAD_OPTION.
+ */
 export function conflictsOf(
   table: KeyspaceTable,
   where: (key: keyof KeyspaceTable) => string,
@@ -262,7 +265,7 @@ export function conflictsOf(
   return { conflictRule: 'merge', merge: { ...merge, limitMs } };
 }
 
-/** `name` is that of a built-in function, or the path of a module relative to `file`. */
+/** Resolves a merge rule. `name` is a built-in function, or a module path relative to `file`. */
 export function ruleOf(name: string, where: string, file: string): MergeRule {
   const limitMs = LIMIT_MS_DEFAULT;
   if (MODULE.test(name)) {

@@ -1,9 +1,9 @@
-// The members of a cluster, from `--cluster`, from [[members]] tables, or from the flags of a
-// single node; and the ids of a cluster and its nodes.
+// Parses the members of a cluster from `--cluster`, from [[members]] tables or from the flags of a
+// single node, and derives the cluster id and node ids.
 //
-// The id of a new cluster is a digest of everything that determines where keys are stored. So nodes
-// that begin with different lists refuse each other: keys would be looked for on the wrong nodes.
-// The cluster keeps its id when members join and leave.
+// The id of a new cluster is a digest of everything that determines key placement. Nodes that start
+// with different member lists therefore reject each other instead of looking for keys on the wrong
+// nodes. The cluster keeps its id when members join and leave.
 
 import { createHash } from 'node:crypto';
 import {
@@ -22,14 +22,16 @@ import type { MemberTable } from './config-schema.ts';
 import { addressWithPort, nameFrom, type Setting } from './node-setting.ts';
 
 /**
- * Default distance of the HTTP port from the client port; that of the peer port is twice as large.
+ * Default offset of the HTTP port from the client port. The peer port's offset is twice as large.
  */
 export const HTTP_OFFSET = 1_000;
 export const PEER_OFFSET = 2_000;
 const PORT_MAX = 65_535;
-/** `name=host:port`, optionally followed by `@dc` or `@dc/rack`. */
+/** Matches `name=host:port`, optionally followed by `@dc` or `@dc/rack`. */
 const MEMBER = /^([^=@]+)=([^=@]+?)(?:@([^=@/]+)(?:\/([^=@/]+))?)?$/;
-/** `host:port+http+peer`, if the other two ports do not have their default distance. */
+/**
+ * Matches `host:port+http+peer`, used if the HTTP and peer ports do not have their default offsets.
+ */
 const PORTS = /^(.+):(\d+)\+(\d+)\+(\d+)$/;
 const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/;
 
@@ -57,11 +59,11 @@ function portsOf(listen: string): Pick<MemberTable, 'listen' | 'http' | 'peer'> 
 
 export interface MemberTables {
   readonly tables: readonly MemberTable[];
-  /** The location of a table or of one of its keys, for messages. */
+  /** Returns the location of a table or of one of its keys, for error messages. */
   readonly at: (index: number, ...key: readonly (keyof MemberTable)[]) => string;
 }
 
-/** Throws BAD_OPTION for a malformed, repeated or impossible member. */
+/** Parses the member tables. Throws BAD_OPTION for a malformed, duplicate or invalid member. */
 export function membersOf({ tables, at }: MemberTables, clusterName: string): ClusterMember[] {
   const members = eachOf(tables, (table, index) => {
     return memberOf(table, clusterName, (...key) => at(index, ...key));
@@ -90,7 +92,7 @@ export function membersOf({ tables, at }: MemberTables, clusterName: string): Cl
 
 const ADDRESS_USES = { listen: 'for Redis clients', http: 'for HTTP', peer: 'for other nodes' };
 
-/** The name of a cluster whose settings say none. */
+/** The default cluster name. */
 export const USUAL_NAME = 'kvorum';
 /** The name of the cluster that `kvorum dev` starts. */
 export const DEV_NAME = 'dev';
@@ -108,14 +110,15 @@ export function clusterIdOf(
     .sort(([a], [b]) => ((a as string) < (b as string) ? -1 : 1));
   const placed = keyspaces.map(({ number, n, copies }) => [number, copies ?? n] as const);
   const usual = JSON.stringify(placed.find(([number]) => number === 0)?.[1]);
-  // A keyspace with the placement of the default one may be added or removed, because no key moves.
+  // Keyspaces with the same placement as the default keyspace do not affect the id, because adding
+  // or removing them moves no key.
   const copies = placed
     .filter(([number, count]) => number === 0 || JSON.stringify(count) !== usual)
     .sort(([a], [b]) => a - b);
   return asClusterId(digest(['cluster', clusterName, places, copies]).slice(0, 32));
 }
 
-/** The location of a member or of one of its keys, for messages. */
+/** Returns the location of a member or of one of its keys, for error messages. */
 type At = (...key: readonly (keyof MemberTable)[]) => string;
 
 function memberOf(table: MemberTable, clusterName: string, at: At): ClusterMember {
@@ -141,7 +144,7 @@ function nodeName(name: string, at: At): string {
 }
 
 /**
- * The address of the HTTP or peer server: the one in the table, or that with the default distance
+ * Returns the address of the HTTP or peer server: from the table, or else at the default offset
  * from the client port.
  */
 function serverAddress(

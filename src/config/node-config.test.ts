@@ -32,7 +32,7 @@ async function refused(flags: object, says: RegExp, environment = {}): Promise<v
   });
 }
 
-/** Keyspaces with a name, which are built in or defined in a file. */
+/** Returns the named keyspaces, whether built in or defined in a file. */
 function named({ topology }: NodeConfig): readonly Keyspace[] {
   return topology.keyspaces.filter((keyspace) => !isPlainDatabase(keyspace));
 }
@@ -55,7 +55,7 @@ test('without any setting: one node on loopback', async () => {
   );
 });
 
-test('a flag wins over the environment, that over the file, that over the default', async (t) => {
+test('precedence is flag, then environment, then file, then default', async (t) => {
   const config = await fileWith(
     t,
     'data = "file"\nrack = "file"\ndc = "file"\nlog-level = "warn"\nmemory = "64mb"',
@@ -98,7 +98,7 @@ test('--cluster may give all three ports of a member', async () => {
   deepEqual(members(config), ['n1 [::1]:1 [::1]:2 [::1]:3', 'n2 b:1 b:1001 b:2001']);
 });
 
-test('[[members]] say everything', async (t) => {
+test('[[members]] tables can set every member field', async (t) => {
   const config = await fileWith(
     t,
     `
@@ -132,7 +132,7 @@ test('[[members]] say everything', async (t) => {
   });
 });
 
-test('[[keyspaces]]: presets, own numbers, and the default one beside them', async (t) => {
+test('[[keyspaces]]: presets, explicit numbers, and the default keyspace', async (t) => {
   const config = await fileWith(
     t,
     `
@@ -156,7 +156,7 @@ test('[[keyspaces]]: presets, own numbers, and the default one beside them', asy
   );
 });
 
-test('default and siblings come with every node that does not define them', async (t) => {
+test('default and siblings are built in unless the file defines them', async (t) => {
   const keyspacesWith = async (...tables: string[]) => {
     const config = await fileWith(t, tables.map((table) => `[[keyspaces]]\n${table}\n`).join(''));
     const keyspaces = named(await readNodeConfig({ config }, {}));
@@ -198,13 +198,14 @@ test('databases 1 to 15 exist as in Redis, and move no key', async (t) => {
     [0, 'default', 2, '2', { ...first, copies: undefined }],
   );
 
-  // They have the placement of the default keyspace, but default expiry and merging.
+  // Databases inherit the placement of the default keyspace, but not its TTL or conflict rule.
   const five = 'number = 0\nname = "default"\nn = 5\nttl = "1d"\nconflict-rule = "siblings"';
   const { keyspaces } = await configWith(`[[keyspaces]]\n${five}`);
   const { n, r, w, ttlMs, conflictRule } = keyspaceCalled(keyspaces, '15');
   deepEqual([n, r, w, ttlMs, conflictRule], [5, 3, 3, 0, 'latest']);
 
-  // A built-in keyspace whose name a file uses for another number keeps its number.
+  // If a file uses a built-in keyspace's name for another number, the original number becomes an
+  // ordinary database.
   const own = await configWith(
     '[[keyspaces]]\nnumber = 3\nname = "carts"\n[[keyspaces]]\nnumber = 20\nname = "siblings"',
   );
@@ -256,7 +257,7 @@ test('[[keyspaces]]: copies in each data center, and levels', async (t) => {
   );
 });
 
-test('where a key lies is part of who the cluster is', async (t) => {
+test('key placement is part of the cluster id', async (t) => {
   const idWith = async (n: string) => {
     const text = `[[keyspaces]]\nnumber = 0\nname = "default"\nn = ${n}\n`;
     return (await readNodeConfig({ config: await fileWith(t, text) }, {})).topology.clusterId;
@@ -265,7 +266,7 @@ test('where a key lies is part of who the cluster is', async (t) => {
   equal(new Set(ids).size, 3);
 });
 
-test('--cluster may say where each node stands', async () => {
+test("--cluster can give each node's data center and rack", async () => {
   const cluster = 'n1=127.0.0.1:7001@east/r1,n2=127.0.0.1:7002@west,n3=127.0.0.1:7003';
   const config = await readNodeConfig({ cluster, nodeId: 'n1' }, {});
   const places = config.topology.members.map(({ name, dataCenter, rack }) => {
@@ -324,7 +325,7 @@ test('[[keyspaces]]: a merge function by its name, or by its path beside the fil
   ]);
 });
 
-test('a keyspace that cannot be is refused with the reason', async (t) => {
+test('an invalid keyspace is rejected with the reason', async (t) => {
   const cases = [
     ['name = "7"', /cannot be called so/],
     ['n = 2\nr = 3', /r = 3 but n = 2/],
@@ -360,7 +361,7 @@ test('a keyspace that cannot be is refused with the reason', async (t) => {
   }
 });
 
-test('the cluster id is a digest of what decides where a key lies, no more', async (t) => {
+test('the cluster id depends only on what determines key placement', async (t) => {
   const idOf = async (flags: Readonly<Record<string, unknown>>) => {
     return (await readNodeConfig({ nodeId: 'n1', ...flags }, {})).topology.clusterId;
   };
@@ -399,7 +400,7 @@ test('node ids differ by cluster and by name', async () => {
   notEqual(await idOf({ clusterName: 'other' }), id);
 });
 
-test('beyond loopback only when told so; then bound and told addresses may differ', async () => {
+test('non-loopback needs an opt-in; bind and advertised addresses may differ', async () => {
   await refused({ listen: '0.0.0.0:7001' }, /--insecure-no-auth/);
   await refused({ http: '192.168.1.1:80' }, /192\.168\.1\.1:80 is reachable/);
   await refused({ cluster: 'n1=db.example:7001' }, /db\.example:7001 is reachable/);
@@ -424,7 +425,7 @@ test('beyond loopback only when told so; then bound and told addresses may diffe
   await refused({ ...told, peer: '0.0.0.0:0' }, /--peer has port 0/);
 });
 
-test('what contradicts itself is refused', async (t) => {
+test('contradictory settings are rejected', async (t) => {
   const twice = await fileWith(t, '[[members]]\nname = "n1"\nlisten = "127.0.0.1:7001"');
   await refused({ cluster: THREE }, /which of n1, n2, n3 is this node\?/);
   await refused({ cluster: THREE, nodeId: 'm1' }, /--node-id is "m1"[\s\S]*Did you mean n1\?/);
@@ -459,7 +460,7 @@ test('a file with a wrong key, type or number is refused', async (t) => {
   for (const [toml, says] of cases) await refused({ config: await fileWith(t, toml) }, says);
 });
 
-test('all faults are said at once, each once, in the order of the file', async (t) => {
+test('all errors are reported together, once each, in file order', async (t) => {
   const faultsOf = async (lines: readonly string[], flags = {}) => {
     const config = await fileWith(t, lines.join('\n'));
     const error = await readNodeConfig({ config, ...flags }, {}).catch((each) => each);
@@ -483,7 +484,7 @@ test('all faults are said at once, each once, in the order of the file', async (
   deepEqual(await faultsOf(['rack = a', 'dc = "b"', 'listen = 127.0.0.1:1']), ['1', '3']);
 });
 
-test('the reserve of the disk is a size or a share of it', async () => {
+test('the disk reserve is a size or a percentage', async () => {
   const reserveOf = async (diskReserve: string) =>
     (await readNodeConfig({ diskReserve }, {})).storage.reserve;
   deepEqual(await reserveOf('1gb'), { kind: 'bytes', bytes: 1024 ** 3 });
@@ -495,7 +496,7 @@ test('the reserve of the disk is a size or a share of it', async () => {
   }
 });
 
-test('the rate at which a node copies from others is a size, or without a limit', async () => {
+test('the move rate is a size, or unlimited by default', async () => {
   const rateOf = async (moveRate?: string) =>
     (await readNodeConfig({ moveRate }, {})).moveBytesPerSecond;
   equal(await rateOf('20mb'), 20 * 1024 ** 2);
@@ -504,7 +505,7 @@ test('the rate at which a node copies from others is a size, or without a limit'
   await refused({ moveRate: '100kb' }, /--move-rate is "100kb", less than 1mb/);
 });
 
-test('the period of the check of the disk is a duration, or never', async () => {
+test('the scrub period is a duration, or never', async () => {
   const periodOf = async (scrubPeriod: string) =>
     (await readNodeConfig({ scrubPeriod }, {})).storage.scrubPeriodMs;
   equal(await periodOf('12h'), 12 * 3_600_000);
@@ -517,7 +518,7 @@ test('the period of the check of the disk is a duration, or never', async () => 
   }
 });
 
-test('variables: misspelt ones are refused, those of Kubernetes are not ours', async () => {
+test('misspelt variables are rejected, and Kubernetes variables are ignored', async () => {
   await refused({}, /KVORUM_LISTNE[\s\S]*Did you mean KVORUM_LISTEN\?/, { KVORUM_LISTNE: 'x' });
   await refused({}, /\nappendfsync is a setting of Redis/, { KVORUM_APPENDFSYNC: 'no' });
   await refused({}, /KVORUM_CAPACITY is "x"/, { KVORUM_CAPACITY: 'x' });
@@ -535,7 +536,7 @@ test('variables: misspelt ones are refused, those of Kubernetes are not ours', a
   );
 });
 
-test('more names for HTTP are names, with commas between', async () => {
+test('--http-names is a comma-separated list of host names', async () => {
   const { httpNames } = await readNodeConfig({ httpNames: 'db.example.org, *.shop.svc' }, {});
   deepEqual(httpNames, ['db.example.org', '*.shop.svc']);
   for (const value of ['http://db.example.org', 'db.example.org:8001', 'a,,b', '*', 'a b']) {
@@ -543,7 +544,7 @@ test('more names for HTTP are names, with commas between', async () => {
   }
 });
 
-test('the memory for data leaves a container what the process needs beside it', () => {
+test('the default data memory leaves room for the process in a container', () => {
   const mb = (limit: number) => memoryWithin(limit * 1024 ** 2) / 1024 ** 2;
   deepEqual([16, 256, 400, 512].map(mb), [6, 32, 100, 212]);
   deepEqual([684, 1024, 3072, 4096, 8192, 65_536].map(mb), [384, 384, 384, 512, 1024, 1024]);

@@ -1,10 +1,10 @@
 // Builds the configuration of a node from flags, environment, file and defaults, and checks all of
 // it before anything is opened.
 //
-// The nodes that begin a cluster have the same list of members. So flags that describe a single
-// node (--rack, --host …) are accepted only where no list names the node: on its own, or when it
-// joins a running cluster. The addresses on which a node listens (--listen, --http, --peer) may
-// differ from those that others are told.
+// The founding nodes of a cluster share one member list. Flags that describe a single node (--rack,
+// --host …) are therefore accepted only if no list names the node: when it runs alone or joins a
+// running cluster. The bind addresses (--listen, --http, --peer) may differ from the advertised
+// addresses.
 
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
@@ -57,67 +57,76 @@ export interface NodeConfig {
   readonly topology: Topology;
   /** The entry of this node in the topology. */
   readonly member: ClusterMember;
-  /** Addresses of nodes that it asks to let it join, for clients or for HTTP. */
+  /** Client or HTTP addresses of the seed nodes that this node sends its join request to. */
   readonly join: readonly Address[];
-  /** Name of the member whose place it takes when it joins. */
+  /** Name of the member that this node replaces when it joins. */
   readonly replace: string | undefined;
-  /** Whether `topology` is the list with which the cluster begins, or else only this node. */
+  /** Whether `topology` is the cluster's initial member list, as opposed to this node alone. */
   readonly isListed: boolean;
   readonly dataDirectory: string;
-  /** Addresses on which the node listens: those of its entry, unless a setting overrides them. */
+  /** Bind addresses. They default to the addresses of `member`. */
   readonly clientBind: Address;
   readonly httpBind: Address;
   readonly peerBind: Address;
-  /** Host names, besides those of the members, with which HTTP requests may address this node. */
+  /** Host names accepted in HTTP requests, in addition to those of the members. */
   readonly httpNames: readonly string[];
   readonly storage: StorageOptions;
-  /** The limit that the Redis databases share, unless CONFIG SET has changed it. */
+  /** The size limit shared by the Redis databases, unless CONFIG SET has changed it. */
   readonly sizeLimit: SizeLimit;
-  /** Milliseconds between two comparisons with other replicas. */
+  /** Interval between anti-entropy comparisons with other replicas. */
   readonly antiEntropyMs: number | undefined;
   readonly moveBytesPerSecond: number | undefined;
-  /** For how long the node is busier than the others before it gets fewer slots. */
+  /**
+   * How long the node must be busier than the others before hot-node rebalancing takes slots from
+   * it.
+   */
   readonly relieveAfterMs: number | undefined;
   readonly redirect: Redirect;
   /** Classes of events; see server/resp/notify/event-classes.ts. */
   readonly notifyKeyspaceEvents: string;
   readonly logLevel: LogLevel;
-  /** TLS, and how nodes know each other. */
+  /** Settings for TLS and peer authentication. */
   readonly security: SecurityOptions;
   readonly users: UserSources;
-  /** How often nodes gossip, and after which silence they suspect each other. */
+  /** The gossip profile, which sets the gossip interval and the failure detection thresholds. */
   readonly gossip: GossipName;
-  /** Undefined if the number of nodes does not follow the traffic. */
+  /** Autoscaling settings; undefined if autoscaling is off. */
   readonly scaling: ScalingConfig | undefined;
 }
 
 type GossipName = NonNullable<NodeOptions['gossip']>;
 
 /**
- * Settings for a node that no list names. Others have them in the list of members.
+ * Settings that apply only to a node that is not in a member list. Listed nodes get them from the
+ * list.
  */
 const LONE_SETTINGS = ['host', 'rack', 'dc', 'capacity', 'advertise'] as const;
-/** Less would let a node take days for what others write in minutes. */
+/**
+ * Minimum move rate. At a lower rate a node would need days to copy what clients write in minutes.
+ */
 const MOVE_RATE_MIN = 1024 * 1024;
 const DEFAULT_LISTEN = '127.0.0.1:7001';
 
-/** The settings from flags, environment and file, before they are checked together. */
+/** The raw settings from flags, environment and file, before they are validated together. */
 export interface Configuration {
   readonly settings: Settings;
   readonly file: ConfigFile;
-  /** Path of the file; merge modules are relative to it. */
+  /** Path of the configuration file. Merge modules are relative to it. */
   readonly path: string | undefined;
-  /** The location of a value in the file, for messages: `kvorum.toml:12`. */
+  /** Returns the location of a value in the file, for error messages: `kvorum.toml:12`. */
   readonly at: ReadConfig['at'];
-  /** KVORUM_PASSWORD: never a flag, which other users of the machine could read. */
+  /**
+   * The value of KVORUM_PASSWORD. There is no flag for it, because other users of the machine could
+   * read a flag.
+   */
   readonly password: string | undefined;
-  /** Errors that were found while reading; nodeConfigs() throws them together with its own. */
+  /** Errors found while reading. nodeConfigs() throws them together with its own errors. */
   readonly faults: readonly KvorumError[];
 }
 
 /**
- * Reads the configuration of one node; `flags` are those of commander. Rejects with BAD_OPTION or
- * IO_ERROR.
+ * Reads the configuration of one node from commander's `flags` and the environment. Rejects with
+ * BAD_OPTION or IO_ERROR.
  */
 export async function readNodeConfig(
   flags: Readonly<Record<string, unknown>>,
@@ -162,8 +171,8 @@ async function loadFile(path: string): Promise<ReadConfig> {
 }
 
 /**
- * The configuration of the node that node-id names, or without it of every member. Throws
- * BAD_OPTION.
+ * Returns the configuration of the node named by node-id, or of every member if node-id is not set.
+ * Throws BAD_OPTION.
  */
 export function nodeConfigs(configuration: Configuration): readonly [NodeConfig, ...NodeConfig[]] {
   return withAllFaults(configuration, () => {
@@ -177,7 +186,10 @@ export function nodeConfigs(configuration: Configuration): readonly [NodeConfig,
   });
 }
 
-/** Answers the result of `read`; errors that it throws are combined with earlier ones. */
+/**
+ * Returns the result of `read`. If it throws, its errors are combined with the errors found
+ * earlier.
+ */
 function withAllFaults<Result>({ faults, path = '' }: Configuration, read: () => Result): Result {
   try {
     return read();
@@ -190,7 +202,7 @@ export function mergesOf({ keyspaces }: Topology): MergeRule[] {
   return keyspaces.flatMap(({ merge }) => merge ?? []);
 }
 
-/** The part of the configuration that is the same for all members. */
+/** Builds the part of the configuration that is the same for all members. */
 function sharedConfig(configuration: Configuration) {
   const { settings, file, path, at } = configuration;
   const clusterName = settings.get('cluster-name')?.value ?? USUAL_NAME;
@@ -223,7 +235,7 @@ function sharedConfig(configuration: Configuration) {
     users: () => userSources(configuration),
     isOpen: () => oneOf(settings, 'insecure-no-auth', ['true', 'false']) === 'true',
   });
-  // Wrong values would only cause further errors.
+  // Stops here, because invalid values would only cause follow-up errors.
   throwFaults(configuration.faults);
   const clusterId = clusterIdOf(clusterName, { members, keyspaces });
   const dataDirectory = settings.get('data')?.value;
@@ -260,7 +272,7 @@ function ownConfig(
   return config;
 }
 
-/** The nodes that this one asks to let it join. Throws BAD_OPTION. */
+/** Returns the addresses of the seed nodes to join. Throws BAD_OPTION. */
 function joinAddresses(configuration: Configuration): Address[] {
   const { settings } = configuration;
   const asked = settings.get('join');
@@ -276,7 +288,7 @@ function joinAddresses(configuration: Configuration): Address[] {
   return addressesFrom(asked);
 }
 
-/** The member with the addresses that the cluster is told. Throws BAD_OPTION. */
+/** Returns the member with its advertised addresses. Throws BAD_OPTION. */
 function advertisedMember(member: ClusterMember, advertised: Setting | undefined): ClusterMember {
   if (advertised !== undefined && /^[^:]+:\d+$/.test(advertised.value)) {
     const host = advertised.value.replace(/:.*/, '');
@@ -306,7 +318,7 @@ function httpNames(setting: Setting | undefined): string[] {
   return setting === undefined ? [] : hostNamesFrom(setting);
 }
 
-/** Undefined for the default of the node. Throws BAD_OPTION. */
+/** Parses the keyspace event classes. Throws BAD_OPTION. */
 function eventClasses(setting: Setting | undefined): string {
   const classes = eventClassesIn(setting?.value ?? '');
   const isHeard = setting === undefined || /[KE]/.test(classes ?? '');
@@ -319,7 +331,7 @@ function antiEntropyMs(setting: Setting | undefined): number | undefined {
   return setting && durationMs(setting.value, setting.from);
 }
 
-/** Undefined if there is no limit. Throws BAD_OPTION. */
+/** Parses the move rate; undefined means no limit. Throws BAD_OPTION. */
 function moveRate(setting: Setting | undefined): number | undefined {
   return setting && byteSize(setting, MOVE_RATE_MIN);
 }
@@ -330,8 +342,9 @@ function memberTables(configuration: Configuration): MemberTables {
 }
 
 /**
- * The list of members with which the cluster begins. Undefined if there is none, or if this node is
- * not in it and joins: it may have the same file as the others. Throws BAD_OPTION.
+ * Returns the cluster's initial member list. Returns undefined if there is none, or if this node
+ * joins and is not in the list, because it may share the file with the listed nodes. Throws
+ * BAD_OPTION.
  */
 function listedMembers({ settings, file, path, at }: Configuration): MemberTables | undefined {
   const cluster = settings.get('cluster');
@@ -355,7 +368,8 @@ function refuseLoneSettings(configuration: Configuration): void {
   eachOf(LONE_SETTINGS, (name) => {
     const setting = settings.get(name);
     if (setting === undefined) return;
-    // So that nodes of the list and those that join them later may have the same settings.
+    // A setting that agrees with the list is allowed, so that listed nodes and later joiners can
+    // share the same settings.
     if (name === 'advertise' && own?.listen.startsWith(`${setting.value}:`)) return;
     if (name !== 'advertise' && String(own?.[name]) === setting.value) return;
     const why = `${setting.from} would be known to this node only, but all must know it`;
@@ -364,7 +378,7 @@ function refuseLoneSettings(configuration: Configuration): void {
   });
 }
 
-/** Each setting of a node without a cluster has its own location for messages. */
+/** Returns the source of each setting of a node without a member list, for error messages. */
 function loneFrom(settings: Settings): MemberTables['at'] {
   return (_, key = 'listen') => {
     const setting = settings.get(key === 'name' ? 'node-id' : (key as SettingName));
@@ -416,7 +430,10 @@ function bindAddress(setting: Setting | undefined): Address | undefined {
 
 type Binds = Pick<NodeConfig, 'clientBind' | 'httpBind' | 'peerBind'>;
 
-/** The list of members may be right, and a flag say otherwise. Throws BAD_OPTION. */
+/**
+ * Throws BAD_OPTION if two servers have the same bind address. A flag can cause this even if the
+ * member list is valid.
+ */
 function refuseSharedPorts({ clientBind, httpBind, peerBind }: Binds): void {
   const doors = Object.entries({ listen: clientBind, http: httpBind, peer: peerBind });
   for (const [index, [name, address]] of doors.entries()) {
@@ -427,15 +444,15 @@ function refuseSharedPorts({ clientBind, httpBind, peerBind }: Binds): void {
   }
 }
 
-/** Who must show who they are before a node serves them. */
+/** Which kinds of connections must authenticate. */
 interface Guards {
-  /** Those who connect for Redis or HTTP. */
+  /** Whether Redis and HTTP clients must authenticate. */
   readonly clients: boolean;
-  /** Other nodes. */
+  /** Whether other nodes must authenticate. */
   readonly peers: boolean;
 }
 
-/** A port that other machines reach must be guarded. Throws BAD_OPTION. */
+/** Throws BAD_OPTION if a port is reachable from other machines without authentication. */
 function refuseOpenDoors({ clientBind, httpBind, peerBind }: Binds, guards: Guards): void {
   const doors = [
     { address: clientBind, isGuarded: guards.clients, ...CLIENTS_DOOR },
@@ -459,8 +476,8 @@ const PEERS_DOOR = {
 };
 
 /**
- * The same once the users are known, of which an ACL file may leave `default` without a password.
- * Throws BAD_OPTION.
+ * Repeats the authentication check for clients once the users are known, because an ACL file may
+ * leave `default` without a password. Throws BAD_OPTION.
  */
 export function refuseOpenClients(config: NodeConfig, isOpen: boolean): void {
   if (!config.security.isOpen) refuseOpenDoors(config, { clients: !isOpen, peers: true });
@@ -474,26 +491,38 @@ export type StorageOptions = NonNullable<NodeOptions['storage']>;
 
 const MIB = 1024 * 1024;
 
-/** With less memory the memtables have less than 1 MB, and the node would mostly flush them. */
+/**
+ * Minimum memory setting. Below it the memtables get less than 1 MB, and the node would spend most
+ * of its time flushing.
+ */
 const MEMORY_BYTES_MIN = 6 * MIB;
-/** What is usual on small machines, and on those with 8 GB and more; between them, a share. */
+/**
+ * Default memory on small machines, and on machines with 8 GB or more. In between, the default is a
+ * fraction of the available memory.
+ */
 const MEMORY_BYTES_USUAL = [384 * MIB, 1024 * MIB] as const;
 /** The most that the process takes beside `--memory`: see docs/running.md. */
 const PROCESS_BYTES = 300 * MIB;
-/** A node takes this share of the memory for data, if it is scarce and if there is plenty. */
+/**
+ * Fraction of the available memory that is used for data, both when memory is scarce and when it is
+ * plentiful.
+ */
 const SHARE = 1 / 8;
 /**
- * A larger reserve would leave most of the disk unused: "95%" was probably meant the other way
- * round.
+ * Maximum disk reserve. A larger reserve would leave most of the disk unused: "95%" probably means
+ * the usable part.
  */
 const RESERVE_SHARE_MAX = 0.5;
-/** With a shorter period the node would do little else; a longer one is as good as never. */
+/**
+ * Minimum and maximum period. With a shorter period the node would do little else; a longer one is
+ * practically never.
+ */
 const PERIOD_MS_MIN = 1_000;
 const PERIOD_MS_MAX = 365 * 86_400_000;
 
 /**
- * The settings of the storage engine: memory, free disk space, and how often data is checked.
- * Missing settings have the defaults of the engine. Throws BAD_OPTION.
+ * Parses the storage engine settings: memory, disk reserve and scrub period. Missing settings get
+ * the engine's defaults. Throws BAD_OPTION.
  */
 export function storageOptions(settings: Settings): StorageOptions {
   const memory = settings.get('memory');
@@ -506,12 +535,15 @@ export function storageOptions(settings: Settings): StorageOptions {
   });
 }
 
-/** The memory setting in bytes; throws BAD_OPTION. */
+/** Parses the memory setting into bytes. Throws BAD_OPTION. */
 export function memoryFrom(setting: Setting): number {
   return byteSize(setting, MEMORY_BYTES_MIN);
 }
 
-/** Bytes for the memtables and cached blocks of a node whose process may use `limitBytes`. */
+/**
+ * Returns the default memory for memtables and the block cache of a node whose process may use
+ * `limitBytes`.
+ */
 export function memoryWithin(limitBytes: number): number {
   const [least, most] = MEMORY_BYTES_USUAL;
   const share = limitBytes * SHARE;
@@ -519,9 +551,9 @@ export function memoryWithin(limitBytes: number): number {
   return Math.floor(Math.min(bytes, most));
 }
 
-/** The memory limit of the container, or the memory of the machine. */
+/** Returns the container's memory limit, or else the machine's memory. */
 export function memoryAvailable(): number {
-  // A limit of 0, or above the memory of the machine, means that there is none.
+  // A limit of 0, or one above the machine's memory, means no limit.
   return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
 }
 

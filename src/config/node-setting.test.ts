@@ -6,7 +6,7 @@ import { byteSize, durationMs, timeoutMsIn } from './node-setting.ts';
 const from = '--memory';
 const MIB = 1024 * 1024;
 
-test('sizes as people type them', () => {
+test('sizes are parsed in all common spellings', () => {
   const cases = [
     ['16mb', 16 * MIB],
     ['1.5GB', 1536 * MIB],
@@ -19,7 +19,7 @@ test('sizes as people type them', () => {
   for (const [value, bytes] of cases) equal(byteSize({ value, from }, 16 * MIB), bytes);
 });
 
-test('everything else is refused by the name of its option', () => {
+test('an invalid size is rejected with the option name', () => {
   for (const value of [
     '',
     '16',
@@ -40,14 +40,14 @@ test('everything else is refused by the name of its option', () => {
   }
 });
 
-test('what could be meant in two ways is refused with the way to write it', () => {
+test('an ambiguous size is rejected with the correct spelling', () => {
   const fixes = { '2g': /Write 2gb: /, '512M': /Write 512mb: /, '2147483648': /Give a unit: / };
   for (const [value, fix] of Object.entries(fixes)) {
     throws(() => byteSize({ value, from }, 0), { fix });
   }
 });
 
-test('durations as people type them', () => {
+test('durations are parsed in all common spellings', () => {
   const cases = [
     ['1ms', 1],
     ['10s', 10_000],
@@ -65,7 +65,7 @@ test('durations as people type them', () => {
   for (const [text, ms] of cases) equal(durationMs(text, '--ttl'), ms);
 });
 
-test('everything else is refused by the name of its option', () => {
+test('an invalid duration is rejected with the option name', () => {
   for (const text of [
     '',
     '10',
@@ -86,11 +86,11 @@ test('everything else is refused by the name of its option', () => {
   }
 });
 
-test('a number without a unit is asked for one', () => {
+test('a number without a unit is rejected with advice to add one', () => {
   throws(() => durationMs('30', '--ttl'), { fix: /^Give a unit: / });
 });
 
-test('a timeout is no longer than a timer can count', () => {
+test('a timeout beyond the timer limit is rejected', () => {
   equal(timeoutMsIn('24d'), 24 * 86_400_000);
   throws(() => timeoutMsIn('25d'), /--timeout "25d" is longer than 24 days/);
 });

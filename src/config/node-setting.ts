@@ -3,7 +3,7 @@
 // environment, which overrides the file, which overrides the defaults. `from` remembers the source
 // of a value, so that an error can name it.
 //
-// Below them stand the parsers of their values: sizes, durations and addresses.
+// The file also has the parsers for setting values: sizes, durations and addresses.
 
 import { existsSync } from 'node:fs';
 import { isIPv4, isIPv6 } from 'node:net';
@@ -16,8 +16,9 @@ import { adviseOnRedisSetting } from './redis-settings.ts';
 import { isSameKey, misleadingCharacterIn } from './text-file.ts';
 
 /**
- * Name, value and help of each setting. A line in this table defines the flag, the variable and the
- * key in the file. node-config.ts uses the settings, and docs/configuration.md describes them.
+ * Name, value placeholder and help text of each setting. Each row defines the flag, the variable
+ * and the key in the file. node-config.ts uses the settings, and docs/configuration.md describes
+ * them.
  */
 const SETTING_TABLE = [
   ['node-id', '<name>', 'which of the members this node is (n1)'],
@@ -87,7 +88,7 @@ export type SettingName = (typeof SETTING_TABLE)[number][0];
 
 export const NODE_SETTINGS: readonly SettingName[] = SETTING_TABLE.map(([name]) => name);
 
-/** The values of settings that have only these. */
+/** The allowed values of enumerated settings. */
 export const SETTING_CHOICES = {
   redirect: ['auto', 'moved', 'forward'],
   gossip: ['loopback', 'lan', 'wan'],
@@ -100,7 +101,7 @@ export const SETTING_CHOICES = {
 export function addSettingFlags(command: Command): Command {
   for (const [name, value, help] of SETTING_TABLE) {
     const option = new Option(`--${name} ${value}`, help);
-    // Not with choices(): node-config.ts checks the values, wherever they come from.
+    // choices() is not used, because node-config.ts validates the values from all sources.
     if (name in SETTING_CHOICES) {
       option.argChoices = [...SETTING_CHOICES[name as keyof typeof SETTING_CHOICES]];
     }
@@ -111,9 +112,7 @@ export function addSettingFlags(command: Command): Command {
 
 export interface Setting {
   readonly value: string;
-  /**
-   * The source of the value, as people would name it: `--data`, `KVORUM_DATA`, `data in a.toml:3`.
-   */
+  /** The source of the value, for error messages: `--data`, `KVORUM_DATA`, `data in a.toml:3`. */
   readonly from: string;
 }
 
@@ -127,7 +126,7 @@ const OTHER_VARIABLES = [
   'KVORUM_CA',
   'KVORUM_USER',
   'KVORUM_PASSWORD',
-  // A scale-command gets these, and may start a node.
+  // A scale-command receives these variables and may start a node that inherits them.
   'KVORUM_WANTED_NODES',
   'KVORUM_PRESENT_NODES',
   'KVORUM_GONE_NODES',
@@ -144,7 +143,7 @@ export function variableOf(name: string): string {
   return `KVORUM_${name.toUpperCase().replaceAll('-', '_')}`;
 }
 
-/** What other programs call a setting, redis.conf among them. */
+/** Maps setting names of other programs, including redis.conf, to Kvorum's names. */
 const OTHER_NAMES: Readonly<Record<string, SettingName>> = {
   address: 'listen',
   bind: 'listen',
@@ -157,14 +156,14 @@ const OTHER_NAMES: Readonly<Record<string, SettingName>> = {
   secret: 'cluster-secret-file',
 };
 
-/** The setting that was probably meant by an unknown name. */
+/** Returns the setting that an unknown name probably refers to. */
 export function settingMeant(typed: string): string | undefined {
   const own = typed.replace(/^kvorum[-_]/i, '').replaceAll('_', '-');
   const other = Object.keys(OTHER_NAMES).find((name) => isSameKey(name, own));
   return other === undefined ? nearestName(own, NODE_SETTINGS) : OTHER_NAMES[other];
 }
 
-/** Settings that are taken exactly as written: paths, and names that identify the cluster. */
+/** Settings that are used exactly as written: paths, and names that identify the cluster. */
 const PATHS: readonly SettingName[] = [
   'data',
   'scale-command',
@@ -181,13 +180,15 @@ const NAMES: readonly SettingName[] = [
   ...(['node-id', 'cluster-name', 'host', 'rack', 'dc'] as const),
   'replace',
 ];
-/** What a shell would replace, and nothing replaces here: `~/data`, `$HOME/data`. */
+/**
+ * Matches paths that rely on shell expansion, which does not happen here: `~/data`, `$HOME/data`.
+ */
 const FOR_A_SHELL = /^(~[\w.-]*|\$\w+|\$\{[^}]*\})(\/|$)/;
 const IN_QUOTES = /^(["'“”„«‘`]).*["'”“»’`]$/su;
 
 /**
- * A path exactly as written. Invisible characters are refused: removing them could select another
- * directory than before. Throws BAD_OPTION.
+ * Returns a path exactly as written. Throws BAD_OPTION for invisible characters, because silently
+ * removing them could select a different directory than before.
  */
 export function pathFrom({ value, from }: Setting): string {
   const seen = trimmed({ value, from });
@@ -196,12 +197,12 @@ export function pathFrom({ value, from }: Setting): string {
   throw badOption(`${from} is "${seen}" with ${unseen}`, 'Type the value anew, without it.');
 }
 
-/** A name exactly as written, with accented letters as single characters. Throws BAD_OPTION. */
+/** Returns a name exactly as written, apart from Unicode NFC normalization. Throws BAD_OPTION. */
 export function nameFrom(setting: Setting): string {
   return pathFrom(setting).normalize('NFC');
 }
 
-/** Throws BAD_OPTION. */
+/** Validates and normalizes the value of a setting. Throws BAD_OPTION. */
 function settingFrom(name: SettingName, value: string, from: string): Setting {
   if (PATHS.includes(name)) {
     const isMeant = !FOR_A_SHELL.test(value) || existsSync(value);
@@ -219,8 +220,8 @@ function trimmed({ value, from }: Setting): string {
 }
 
 /**
- * Refuses a value in quotes: they were meant for a shell or an environment file, which did not
- * remove them.
+ * Rejects a quoted value, because the quotes were meant for a shell or an environment file that did
+ * not remove them.
  */
 function unquotedSetting(name: SettingName, value: string, from: string): Setting {
   if (!IN_QUOTES.test(value)) return settingFrom(name, value, from);
@@ -229,7 +230,7 @@ function unquotedSetting(name: SettingName, value: string, from: string): Settin
 }
 
 /**
- * Settings from the flags of commander, which are in camel case and absent if not given. Throws
+ * Reads settings from commander's flags, which are in camel case and absent if not given. Throws
  * BAD_OPTION.
  */
 export function settingsFromFlags(flags: Readonly<Record<string, unknown>>): Settings {
@@ -241,7 +242,9 @@ export function settingsFromFlags(flags: Readonly<Record<string, unknown>>): Set
   return settings;
 }
 
-/** Settings from a configuration file; `at` answers the location of a key. Throws BAD_OPTION. */
+/**
+ * Reads settings from a configuration file; `at` returns the location of a key. Throws BAD_OPTION.
+ */
 export function settingsFromFile(
   file: Partial<Record<SettingName, string | number | boolean | readonly string[]>>,
   at: (name: SettingName) => string,
@@ -255,7 +258,7 @@ export function settingsFromFile(
   return settings;
 }
 
-/** Settings from the environment. Throws BAD_OPTION for an unknown KVORUM_ variable. */
+/** Reads settings from the environment. Throws BAD_OPTION for an unknown KVORUM_ variable. */
 export function settingsFromEnvironment(environment: NodeJS.ProcessEnv): Settings {
   const settings = new Map<SettingName, Setting>();
   const byVariable = new Map(NODE_SETTINGS.map((name) => [variableOf(name), name]));
@@ -281,7 +284,10 @@ export function mergedSettings(...sources: readonly Settings[]): Settings {
   return new Map(sources.toReversed().flatMap((source) => [...source]));
 }
 
-/** One of a few values, in any spelling of keys. Throws BAD_OPTION. */
+/**
+ * Returns the choice that a setting names, in any spelling that is accepted for keys. Throws
+ * BAD_OPTION.
+ */
 export function oneOf<Choice extends string>(
   settings: Settings,
   name: SettingName,
@@ -298,7 +304,7 @@ export function oneOf<Choice extends string>(
 }
 
 const MIB = 1024 ** 2;
-/** Units before "b", "ib", or "i" as in Kubernetes. */
+/** Bytes per unit prefix. The prefix is followed by "b", "ib", or "i" as in Kubernetes. */
 const UNIT_BYTES: Readonly<Record<string, number>> = {
   k: 1024,
   m: MIB,
@@ -346,8 +352,8 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 };
 
 /**
- * Parses a duration such as `500ms`, `10 s`, `5min`, `2h` or `7 days` into milliseconds, at least
- * 1. Throws BAD_OPTION, which names `option`.
+ * Parses a duration such as `500ms`, `10 s`, `5min`, `2h` or `7 days` into a positive number of
+ * milliseconds. Throws BAD_OPTION, which names `option`.
  */
 export function durationMs(text: string, option: string): number {
   const [, digits = '', unit = ''] = /^(\d+(?:\.\d+)?)\s*([a-z]+)$/i.exec(text.trim()) ?? [];
@@ -364,7 +370,7 @@ export function timeoutMsIn(text: string): number {
   throw badOption(`--timeout "${text}" is longer than 24 days`, 'Write 10s or 5m.');
 }
 
-/** `Mins` becomes min. A single M is kept, because it could mean months. */
+/** Normalizes a unit: `Mins` becomes `min`. A single `M` is kept, because it could mean months. */
 function singular(unit: string): string {
   return unit === 'M' ? unit : unit.toLowerCase().replace(/^(.{2,})s$/, '$1');
 }
@@ -389,7 +395,7 @@ export function addressFrom({ value: typed, from }: Setting): Address {
   throw refused('Write host:port, for example 127.0.0.1:7001 or [::1]:7001.');
 }
 
-/** Host names separated by commas; `*.example.org` means all names below it. Throws BAD_OPTION. */
+/** Parses comma-separated host names; `*.example.org` matches all subdomains. Throws BAD_OPTION. */
 export function hostNamesFrom({ value, from }: Setting): string[] {
   const names = value.split(',').map((name) => name.trim());
   const wrong = names.find((name) => !HOST_NAME.test(name.replace(/^\*\./, '')));
@@ -398,12 +404,12 @@ export function hostNamesFrom({ value, from }: Setting): string[] {
   throw badOption(`${from}: "${wrong}" is not a host name`, fix);
 }
 
-/** Addresses separated by commas. Throws BAD_OPTION. */
+/** Parses comma-separated addresses. Throws BAD_OPTION. */
 export function addressesFrom({ value, from }: Setting): Address[] {
   return value.split(',').map((each) => addressWithPort({ value: each, from }));
 }
 
-/** An address to which others connect, so its port must be given. */
+/** Parses an address that others connect to, so port 0 is rejected. */
 export function addressWithPort(setting: Setting): Address {
   const address = addressFrom(setting);
   if (splitAddress(address).port > 0) return address;

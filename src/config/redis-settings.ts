@@ -1,5 +1,5 @@
-// Settings of redis.conf that Kvorum does not have. The nearest name would mislead: `cluster-name`,
-// for example, enables nothing. So each gets its own advice.
+// Advice for redis.conf settings that Kvorum does not have. Each has its own advice, because
+// suggesting the nearest name would mislead: `cluster-name`, for example, enables nothing.
 
 const NO_REPLICAS = 'Every node holds copies of its own: list the nodes in cluster, or use join.';
 
@@ -15,7 +15,7 @@ const ADVICE: Readonly<Record<string, string>> = {
   logfile: 'The node logs to standard error. Redirect that.',
 };
 
-/** What to do instead, if `typed` is such a setting as a key, a flag or a variable. */
+/** Returns the advice if `typed` is such a Redis setting, spelt as a key, a flag or a variable. */
 export function adviseOnRedisSetting(typed: string): string | undefined {
   const letters = typed.replace(/^kvorum|=.*|[-_\s]/gis, '').toLowerCase();
   const name = Object.keys(ADVICE).find((each) => each.replaceAll('-', '') === letters);

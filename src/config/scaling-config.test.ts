@@ -6,7 +6,7 @@ import { scalingFrom } from './scaling-config.ts';
 
 type Flags = Partial<Record<SettingName, string>>;
 
-/** The configuration from flags, in a process without an environment. */
+/** Parses the scaling configuration from flags, with an empty environment. */
 function scaling(flags: Flags) {
   const camel = Object.entries(flags).map(([name, value]) => {
     return [name.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase()), value];
@@ -25,7 +25,7 @@ function refused(flags: Flags, says: RegExp): void {
   );
 }
 
-test('a cluster follows its traffic when a range is given', () => {
+test('autoscaling is enabled when a range is given', () => {
   equal(scaling({}), undefined);
   const usual = { min: 3, max: 12, upAfterMs: 120_000, downAfterMs: 1_800_000 };
   const { rules, provider } = scaling({ scale: '3..12' }) ?? {};
@@ -44,7 +44,7 @@ test('machines are started by one of three providers', () => {
   equal(title({ 'scale-statefulset': 'shop/kvorum' }), 'StatefulSet shop/kvorum');
 });
 
-test('what cannot be meant is refused', () => {
+test('invalid or contradictory scaling settings are rejected', () => {
   for (const scale of ['3', '3-12', '12..3', '0..3', '3..5000', '3..x', '-1..3']) {
     refused({ scale }, /--scale is ".*", not a range.*Write the fewest and the most: 3\.\.12/);
   }

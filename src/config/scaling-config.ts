@@ -1,5 +1,5 @@
-// The settings of a cluster that follows its traffic: between which numbers of nodes, how soon, and
-// by which provider machines are started and stopped.
+// Parses the autoscaling settings: the range of node counts, the delays, and the provider that
+// starts and stops machines.
 
 import { commandProvider } from '../autoscale/command-provider.ts';
 import { kubernetesProvider } from '../autoscale/kubernetes-provider.ts';
@@ -10,11 +10,11 @@ import { badOption } from './bad-option.ts';
 import { durationMs, type Setting, type SettingName, type Settings } from './node-setting.ts';
 
 export interface ScalingConfig extends Pick<ScalingOptions, 'rules'> {
-  /** Undefined if others ask how many nodes are wanted. */
+  /** Undefined if an external autoscaler polls the wanted node count. */
   readonly provider: MachineProvider | undefined;
 }
 
-/** More would be a slip of the finger that starts machines. */
+/** Maximum node count. A higher number is probably a typo, which would start machines. */
 const NODES_MAX = 1_000;
 const PROVIDERS = ['scale-command', 'scale-webhook', 'scale-statefulset'] as const;
 const OTHERS: readonly SettingName[] = [
@@ -25,11 +25,11 @@ const OTHERS: readonly SettingName[] = [
   'scale-down-after',
   'scale-requests',
 ];
-/** RFC 1123, as Kubernetes names things. */
+/** Matches a Kubernetes name (RFC 1123), with an optional namespace. */
 const KUBERNETES_NAME =
   /^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\/)?[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$/;
 
-/** Throws BAD_OPTION. */
+/** Returns the autoscaling configuration, or undefined if autoscaling is off. Throws BAD_OPTION. */
 export function scalingFrom(
   settings: Settings,
   environment: NodeJS.ProcessEnv = process.env,
@@ -104,7 +104,10 @@ function providerFrom(
   throw badOption(`${from}: "${value}" names no StatefulSet`, 'Write NAME or NAMESPACE/NAME.');
 }
 
-/** No shell takes it apart, so a path may have spaces. Throws BAD_OPTION. */
+/**
+ * Returns the program's path, which may contain spaces because no shell splits it. Throws
+ * BAD_OPTION if it seems to include options.
+ */
 function programFrom({ value, from }: Setting): string {
   if (!/\s--?\w/.test(value)) return value;
   const fix = 'Name the program alone: it gets the number of nodes. A script may add the rest.';

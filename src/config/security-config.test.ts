@@ -9,7 +9,7 @@ type Flags = Readonly<Record<string, string | undefined>>;
 
 const TWO = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002';
 
-test('a certificate alone asks for TLS; the key may stand in its file', () => {
+test('a certificate alone enables TLS, and its file may contain the key', () => {
   const cert = { path: 'a.pem', from: '--tls-cert' };
   const security = (flags: Flags) => {
     return securityFrom(settingsFromFlags(flags));
@@ -25,7 +25,7 @@ test('a certificate alone asks for TLS; the key may stand in its file', () => {
   }
 });
 
-test('a node whose peers cannot be told from strangers does not start', async () => {
+test('a node that cannot authenticate its peers does not start', async () => {
   const refused = async (flags: Flags) => {
     const error = await readNodeConfig(flags, {}).then(String, (thrown: KvorumError) => thrown);
     return error instanceof KvorumError ? `${error.message} ${error.fix}` : 'started';

@@ -1,5 +1,5 @@
-// The settings of TLS, and of how nodes know each other. The files themselves are read when the
-// node starts (host/security.ts).
+// Parses the settings for TLS and peer authentication. The files themselves are read when the node
+// starts (host/security.ts).
 
 import type { SecurityOptions } from '../host/security.ts';
 import type { TlsPath } from '../host/tls-files.ts';
@@ -10,7 +10,7 @@ type Rule = (typeof SETTING_CHOICES.tls)[number];
 
 export type TlsSettings = Omit<SecurityOptions, 'isOpen'>;
 
-/** Throws BAD_OPTION. */
+/** Parses the TLS and cluster secret settings. Throws BAD_OPTION. */
 export function securityFrom(settings: Settings): TlsSettings {
   const path = (name: SettingName): TlsPath | undefined => {
     const setting = settings.get(name);
@@ -30,14 +30,14 @@ export function securityFrom(settings: Settings): TlsSettings {
   return { tls: { cert, key: key ?? cert, ca }, isTlsRequired: rule === 'required', secret };
 }
 
-/** Whether other nodes must show who they are. */
+/** Returns whether other nodes must authenticate. */
 export function knowsPeers({ tls, isTlsRequired, secret }: TlsSettings): boolean {
   return secret !== undefined || (isTlsRequired && tls?.ca !== undefined);
 }
 
 /**
- * Nodes that speak TLS must be able to tell each other from strangers with a certificate. Throws
- * BAD_OPTION.
+ * Throws BAD_OPTION if TLS is enabled without a CA or cluster secret, because nodes could not
+ * distinguish each other from unknown peers that have a certificate.
  */
 export function refuseBlindTls({ tls, secret }: TlsSettings): void {
   if (tls === undefined || tls.ca !== undefined || secret !== undefined) return;

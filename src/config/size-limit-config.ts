@@ -22,7 +22,7 @@ export function parseSizeLimit(settings: Settings): SizeLimit {
   });
 }
 
-/** Accepts what redis.conf accepts, and the spellings of our other sizes. */
+/** Parses a size in any spelling that redis.conf or Kvorum's other size settings accept. */
 function parseBytes(setting: Setting | undefined): number {
   if (setting === undefined) return NO_SIZE_LIMIT.bytes;
   return parseRedisSize(setting.value) ?? byteSize(setting, 0);

@@ -10,7 +10,7 @@ function utf16be(text: string): Buffer {
   return Buffer.from(text, 'utf16le').swap16();
 }
 
-test('one text, however it was saved', () => {
+test('every encoding and line ending decodes to the same text', () => {
   const windows = TEXT.replaceAll('\n', '\r\n');
   const forms: readonly (readonly [Buffer, 'UTF-8' | 'UTF-16'])[] = [
     [Buffer.from(TEXT), 'UTF-8'],
@@ -26,7 +26,7 @@ test('one text, however it was saved', () => {
   deepEqual(decoded(Buffer.alloc(0), 'a').text, '');
 });
 
-test('letters that nobody can tell are refused with their line', () => {
+test('bytes of an unknown encoding are rejected with their line', () => {
   const latin1 = Buffer.from('a = 1\r\n# x\rname = "Müller"\n', 'latin1');
   throws(() => decoded(latin1, 'a.toml'), {
     code: 'BAD_OPTION',
@@ -41,7 +41,7 @@ test('an error says where a relative path was looked for', () => {
   });
 });
 
-test('what is no text, or half of one, is refused', () => {
+test('binary or truncated files are rejected', () => {
   const cases: readonly (readonly [Buffer, RegExp])[] = [
     [Buffer.from('a = 1\nb\0c'), /:2 has a byte 0: it is no text file/],
     [Buffer.from(MARK + TEXT, 'utf16le').subarray(0, -1), /is damaged or cut off/],

@@ -20,14 +20,14 @@ const BYTE_ORDER_MARK = '\uFEFF';
 const SHOWN_MAX = 80;
 
 /**
- * Throws BAD_OPTION if the file is not text, and errors of the file system, which say where a
- * relative path was looked for.
+ * Reads and decodes a text file. Throws BAD_OPTION if it is not text. File system errors name the
+ * absolute path.
  */
 export function readTextFile(path: string): TextFile {
   return decoded(readFileSync(resolve(path)), path);
 }
 
-/** Decodes the bytes of a file; `name` is for messages. Throws BAD_OPTION. */
+/** Decodes the bytes of a file; `name` is used in error messages. Throws BAD_OPTION. */
 export function decoded(bytes: Buffer, name: string): TextFile {
   const form = utf16Form(bytes);
   const text = form === undefined ? utf8Text(bytes, name) : utf16Text(bytes, form, name);
@@ -54,7 +54,8 @@ function utf8Text(bytes: Buffer, name: string): string {
   if (isUtf8(bytes)) return bytes.toString('utf8');
   let start = 0;
   let line = 1;
-  // In UTF-8 the bytes of a line end are never part of another character.
+  // Checking line by line is safe, because in UTF-8 the bytes of a line ending are never part of
+  // another character.
   while (isUtf8(bytes.subarray(start, lineEnd(bytes, start)))) {
     start = lineEnd(bytes, start);
     line += 1;
@@ -65,7 +66,7 @@ function utf8Text(bytes: Buffer, name: string): string {
   throw badOption(why, 'Save the file as UTF-8: nothing in it says which letters are meant.');
 }
 
-/** The end of the line that begins at `start`, including its line end. */
+/** Returns the offset after the line that begins at `start`, including its line ending. */
 function lineEnd(bytes: Buffer, start: number): number {
   const [lf, cr] = [bytes.indexOf(0x0a, start), bytes.indexOf(0x0d, start)];
   if (cr >= 0 && (lf < 0 || cr < lf - 1)) return cr + 1;
@@ -87,9 +88,9 @@ const KINDS: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * The first misleading character in a text, as `a no-break space (U+00A0)`: one that is invisible
- * or looks like another. Such characters come from web pages, word processors and chats, and would
- * make two names differ that look the same. Letters of all scripts are allowed.
+ * Describes the first invisible or look-alike character in a text, as `a no-break space (U+00A0)`.
+ * Such characters come from web pages, word processors and chats, and make names differ that look
+ * identical. Letters of all scripts are allowed.
  */
 export function misleadingCharacterIn(text: string): string | undefined {
   for (const character of text) {
@@ -99,7 +100,7 @@ export function misleadingCharacterIn(text: string): string | undefined {
   return undefined;
 }
 
-/** The name of any character, for a message about it. */
+/** Describes a character for an error message. */
 export function characterName(character: string): string {
   return misleadingCharacterIn(character) ?? `${character} (${codePoint(character)})`;
 }
@@ -109,16 +110,16 @@ function codePoint(character: string): string {
   return `U+${code.toString(16).toUpperCase().padStart(4, '0')}`;
 }
 
-/** Keys and indexes from the root: ['keyspaces', 1, 'ttl']. */
+/** The path of a TOML value, as keys and indexes from the root: ['keyspaces', 1, 'ttl']. */
 export type TomlPath = readonly (string | number)[];
 
 const HEADER = /^\s*(\[\[?)\s*([^[\]]+?)\s*\]/;
 const KEY = /^\s*["']?([\w-]+)["']?\s*[.=]/;
 
 /**
- * The line of a value in a TOML file, or of the table that lacks it; 1 if there is neither. The
- * parser does not report lines, so this searches for `[table]` and `[[table]]` headers and the keys
- * below them.
+ * Returns the line of a value in a TOML file, or of its table if the value is missing, or else 1.
+ * The parser does not report lines, so this searches for `[table]` and `[[table]]` headers and the
+ * keys below them.
  */
 export function lineOfValue(text: string, path: TomlPath): number {
   const tables = new Map<string, number>();

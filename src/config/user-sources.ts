@@ -1,5 +1,5 @@
-// Users from the settings of a node: the password of the user `default`, and the users of an ACL
-// file. access/user-precedence.ts says how they relate to the users of ACL SETUSER.
+// Reads the users in a node's settings: the password of the user `default`, and the users of an ACL
+// file. access/user-precedence.ts defines their precedence relative to ACL SETUSER.
 
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
@@ -17,7 +17,7 @@ import { decoded } from './text-file.ts';
 export interface UserSources {
   readonly aclFile: string | undefined;
   readonly passwordFile: string | undefined;
-  /** KVORUM_PASSWORD. */
+  /** The value of KVORUM_PASSWORD. */
   readonly password: string | undefined;
 }
 
@@ -26,7 +26,7 @@ interface Given {
   readonly password: string | undefined;
 }
 
-/** Throws BAD_OPTION. */
+/** Collects the user sources from the settings. Throws BAD_OPTION. */
 export function userSources({ settings, password }: Given): UserSources {
   const passwordFile = settings.get('password-file');
   if (password !== undefined && passwordFile !== undefined) {
@@ -37,12 +37,12 @@ export function userSources({ settings, password }: Given): UserSources {
   return { aclFile: settings.get('acl-file')?.value, passwordFile: passwordFile?.value, password };
 }
 
-/** The password in the settings, as it is typed; undefined if there is none. Throws BAD_OPTION. */
+/** Returns the configured plaintext password, or undefined if there is none. Throws BAD_OPTION. */
 export function passwordIn({ password, passwordFile }: UserSources): string | undefined {
   return passwordFile === undefined ? password : passwordInFile(passwordFile);
 }
 
-/** The only line of the file that is not blank. Throws BAD_OPTION. */
+/** Returns the only non-blank line of a password file. Throws BAD_OPTION. */
 export function passwordInFile(path: string): string {
   const { text } = decoded(readBytes(path), path);
   const lines = text.split('\n').filter((line) => !/^[ \t]*$/.test(line));

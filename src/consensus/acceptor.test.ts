@@ -1,4 +1,5 @@
-// The record of the vote. How votes decide is tested in sim/models/decrees.long.test.ts.
+// Tests the persisted vote record. The consensus protocol itself is tested in
+// sim/models/decrees.long.test.ts.
 
 import { deepEqual, equal, notDeepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -26,7 +27,7 @@ test('a vote is stored as in docs/disk-format.md', () => {
   deepEqual(readVote(value), VOTE);
 });
 
-test('a mutated record is a vote, or BAD_BYTES', () => {
+test('a mutated record decodes to a vote or fails with BAD_BYTES', () => {
   const samples = [VOTE, { ...VOTE, accepted: undefined }].map((vote) => votePut(vote, true).value);
   const property = fc.property(mutants(samples), (bytes) => {
     answerOf(() => readVote(bytes), ['BAD_BYTES']);
@@ -34,7 +35,7 @@ test('a mutated record is a vote, or BAD_BYTES', () => {
   fc.assert(property, casesOf(2_000));
 });
 
-test('a vote survives a power cut; a damaged one is that of another voter', async () => {
+test('a vote survives a power cut; a corrupt vote gives a new acceptor disk id', async () => {
   const server = new TestServer();
   const random = nodeRandom();
   const engine = await server.restart();

@@ -1,17 +1,18 @@
-// The vote of this node on the next decree.
+// The Paxos acceptor: this node's vote on the next topology decision.
 //
-// Decrees form a chain: each names the voters that decide the one after it, by single-decree Paxos.
-// A voter promises and accepts what an attempt asks for, unless it has promised a later one, and
-// remembers both durably before it answers. It needs to remember the latest epoch only. That
-// somebody asks for a vote on an epoch means that all earlier ones are decided, so it does not vote
-// on these any more. But it votes only when its directory has the decree before: otherwise the last
-// vote for that would go, and with it the decree itself if all nodes lost their power now.
+// Topology decisions form a chain: each names the voters that decide the next one by single-decree
+// Paxos. A voter promises or accepts a ballot unless it has promised a higher ballot, and persists
+// its vote before it responds. It only keeps the vote for the latest epoch. A request for an epoch
+// implies that all earlier epochs are decided, so the voter stops voting on them. But it votes only
+// once it has stored the previous decision. Otherwise it would overwrite its last vote for that
+// epoch, and a cluster-wide power loss could lose the decision.
 //
-// A voter that forgot its promise could help to decide an epoch twice. After a lost disk, a node
-// therefore must not take the place of the voter that it was. The record of the vote has a birth, a
-// random number, and a decree names its voters with their births. Whatever loses the record (a new
-// disk, or damage) also loses the birth, and with it the right to vote until a later decree names
-// the node again. An earlier copy of a directory is not recognized, and votes with what it has.
+// A voter that forgot its promise could help to decide an epoch twice, so a node that lost its disk
+// must not vote in its former role. The vote record therefore has a random disk id (the field
+// `birth`), and a decision names its voters together with their disk ids. Losing the record,
+// through a new disk or corruption, also loses the disk id, and with it the right to vote until a
+// later decision names the node again. A restored older copy of a data directory is not detected,
+// and votes with its stale state.
 //
 // Sources: Lamport: "Paxos Made Simple" (2001); Lamport, Malkhi, Zhou: "Reconfiguring a State
 // Machine" (2008), whose α is 1 here.
@@ -36,15 +37,15 @@ import type { Engine } from '../storage/engine.ts';
 import type { EngineKey, Put } from '../storage/engine-key.ts';
 
 /**
- * The birth of voters that no decree has named: those of the first epoch, which follows from the
- * configuration. Any directory may vote for them, so all of them must agree (see Proposer).
+ * The disk id of the first epoch's voters, which come from the configuration rather than from a
+ * decision. Any data directory may vote for such a voter, so all voters must agree (see Proposer).
  */
 export const UNKNOWN_BIRTH = 0;
 
 export interface Vote {
-  /** Drawn when the record was first written. */
+  /** The acceptor's disk id, generated randomly when the record is first written. */
   readonly birth: number;
-  /** The epoch that is voted on; 0 if there was none yet. */
+  /** The epoch being voted on; 0 before the first vote. */
   readonly epoch: number;
   readonly promised: Ballot;
   readonly accepted: Accepted | undefined;
@@ -57,11 +58,14 @@ const NO_VOTE: Vote = {
 
 type VoteStore = Pick<Engine, 'get' | 'write'>;
 
-/** What the node of a voter knows of decrees. */
+/** The topology decisions known to the voter's node. */
 export interface KnownDecrees {
-  /** The latest one that it has taken. */
+  /** The latest decision that the node has applied. */
   readonly decree: Decree;
-  /** Whether its directory has that of this epoch, or a later one. Waits a while until it has. */
+  /**
+   * Resolves to whether the node has stored the decision of this epoch or a later one. Waits a
+   * limited time for it.
+   */
   remembers(epoch: number): Promise<boolean>;
 }
 
@@ -70,9 +74,9 @@ export class Acceptor {
   readonly #random: Random;
   readonly #known: KnownDecrees;
   #loading: Promise<void> | undefined;
-  /** Its birth is set when it has been loaded. */
+  /** The current vote. Its disk id is set once the record has been loaded. */
   #vote: Vote = NO_VOTE;
-  /** Whether the engine has a record, durable or not. */
+  /** Whether the engine has a vote record, durable or not. */
   #isStored = false;
 
   constructor(engine: VoteStore, random: Random, known: KnownDecrees) {
@@ -82,13 +86,14 @@ export class Acceptor {
   }
 
   /**
-   * Rejects as Engine.get and Engine.write, and with NOT_ENOUGH_REPLICAS if the node has not heard
-   * of the decree before. The request then has no effect that counts.
+   * Handles a proposer's request. Rejects like Engine.get and Engine.write, and with
+   * NOT_ENOUGH_REPLICAS if the node has not stored the previous decision. A rejected request does
+   * not count as a vote.
    */
   async answer(request: DecreeRequest): Promise<DecreeReply> {
     await this.#load();
     if (request.kind === 'read-birth') {
-      // The record may be there and not yet durable, so it is written in any case.
+      // The record is always written, because it may exist without being durable yet.
       await this.#save(this.#vote);
       return { kind: 'birth', birth: this.#vote.birth };
     }
@@ -110,7 +115,7 @@ export class Acceptor {
       return { kind: 'promised', accepted };
     }
     if (order < 0) return { kind: 'outvoted', ballot: promised };
-    // The request is a view of a whole frame, which must not stay in memory for it.
+    // The value is copied, because it is a view that would keep the whole network frame in memory.
     const value = Buffer.from(request.value);
     await this.#save({ birth: vote.birth, epoch, promised: ballot, accepted: { ballot, value } });
     return { kind: 'accepted' };
@@ -149,7 +154,10 @@ function notReady(epoch: number): KvorumError {
   return new KvorumError('NOT_ENOUGH_REPLICAS', why, 'Ask again.');
 }
 
-/** The vote that a directory remembers. Rejects as Engine.get, except for damage. */
+/**
+ * Loads the stored vote. Returns undefined if it is missing or corrupt, and otherwise rejects like
+ * Engine.get.
+ */
 export async function voteOn(engine: Pick<Engine, 'get'>): Promise<Vote | undefined> {
   try {
     const stored = await engine.get(VOTE_KEY);
@@ -160,14 +168,14 @@ export async function voteOn(engine: Pick<Engine, 'get'>): Promise<Vote | undefi
   }
 }
 
-/** Positive if `a` is the later attempt, 0 if both are the same. */
+/** Returns a positive number if `a` is the higher ballot, and 0 if both are equal. */
 export function compareBallots(a: Ballot, b: Ballot): number {
   return a.round - b.round || a.node - b.node;
 }
 
 /**
- * The record of the vote. It is stored beside the purge watermarks, so that it is lost and restored
- * together with the copies.
+ * The key of the vote record. It is stored with the purge watermarks, so that it is lost and
+ * restored together with the node's data.
  *
  *   keyspace 255, slot 0;  key: 05   value: varint birth | varint epoch | ballot promised |
  *                                           u8 has accepted | ballot | bytes value
@@ -184,7 +192,7 @@ export function votePut(vote: Vote, isFirst: boolean): Put {
   return { ...VOTE_KEY, kind: 'put', value: w.view(), growth: isFirst ? 1 : 0 };
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes a vote record. Throws BAD_BYTES. */
 export function readVote(value: Buffer): Vote {
   const r = new ByteReader(Buffer.from(value));
   const [birth, epoch, promised] = [r.varint(), r.varint(), readBallot(r)];

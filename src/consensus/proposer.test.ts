@@ -1,4 +1,4 @@
-// What a proposer makes of the answers. How several of them get along is tested in
+// Tests how one proposer handles the voters' responses. Competing proposers are tested in
 // sim/models/decrees.long.test.ts.
 
 import { deepEqual, equal } from 'node:assert/strict';
@@ -11,7 +11,7 @@ import { Proposer } from './proposer.ts';
 const VOTERS = [0, 1, 2].map((member) => ({ member, birth: member + 1 }));
 const PROPOSAL = { epoch: 2, value: Buffer.from('own'), voters: VOTERS, followers: [0, 1, 2] };
 
-/** The voters answer as `reply` says. */
+/** Creates a proposer whose voters respond with the result of `reply`. */
 function proposerAmong(reply: (member: number, request: DecreeRequest) => DecreeReply): Proposer {
   return new Proposer({
     ...{ number: 7, clock: nodeClock(), random: nodeRandom(), answerMs: 1_000 },
@@ -20,7 +20,7 @@ function proposerAmong(reply: (member: number, request: DecreeRequest) => Decree
   });
 }
 
-test('the value of the latest attempt is taken over', async () => {
+test('the accepted value of the highest ballot is adopted', async () => {
   const before = [
     { ballot: { round: 1, node: 9 }, value: Buffer.from('older') },
     { ballot: { round: 2, node: 3 }, value: Buffer.from('latest') },
@@ -29,7 +29,7 @@ test('the value of the latest attempt is taken over', async () => {
   for (const shift of [0, 1, 2]) {
     const proposer = proposerAmong((member, request) => {
       if (request.kind === 'accept') return { kind: 'accepted' };
-      // The first two answers are a majority, and one of them tells of the latest attempt.
+      // The first two responses are a majority, and one of them reports the highest ballot.
       return { kind: 'promised', accepted: before[member === 0 ? 1 : shift] };
     });
     const decision = await proposer.decide(PROPOSAL, 1_000);
@@ -37,7 +37,7 @@ test('the value of the latest attempt is taken over', async () => {
   }
 });
 
-test('who was outvoted tries a later round, and a decree that exists is taken', async () => {
+test('an outvoted proposer tries a higher round, and adopts an existing decision', async () => {
   const rounds: number[] = [];
   const decided = { kind: 'decided', epoch: 5, value: Buffer.from('newer') } as const;
   const proposer = proposerAmong((_, request) => {

@@ -1,14 +1,13 @@
-// Proposes the next decree to the voters that the latest one names, until a majority has accepted
-// this value or another.
+// The Paxos proposer. It proposes the next topology decision to the voters named by the latest one,
+// until a majority has accepted this value or another.
 //
-//   1. prepare  every voter is asked to promise that it accepts nothing of earlier attempts, and
-//               tells what it has accepted
-//   2. accept   every voter is asked to accept a value: that of the latest attempt which any of the
-//               promises tells of, and otherwise the proposed one
+//   1. prepare  every voter promises to accept no lower ballot, and reports what it has accepted
+//   2. accept   every voter is sent a value to accept: the value of the highest ballot reported in
+//               the promises, or else the proposed value
 //
-// Any node may propose at any time, so a node that dies half-way is no obstacle. Proposers that
-// compete may outvote each other again and again, but they never decide different values. Each one
-// therefore rests for a random time before its next attempt.
+// Any node may propose at any time, so a proposer that crashes midway blocks nothing. Competing
+// proposers may preempt each other repeatedly, but never decide different values. Each proposer
+// therefore backs off for a random time before its next attempt.
 
 import { assert } from '../base/assert.ts';
 import type { Clock, Random } from '../host/host.ts';
@@ -30,50 +29,55 @@ export interface Voter {
 }
 
 export interface Proposal extends Decree {
-  /** The voters that the decree of the epoch before names. */
+  /** The voters named by the previous epoch's decision. */
   readonly voters: readonly Voter[];
-  /** All members that would have to follow the decree. */
+  /** All members that would have to apply the decision. */
   readonly followers: readonly MemberIndex[];
 }
 
 export type Decision =
-  /** The decree of the epoch: what was proposed, or what another node proposed; or a later one. */
+  /**
+   * The decision for the epoch, proposed by this node or another, or the decision of a later epoch.
+   */
   | (Decree & { readonly kind: 'decided' })
   /**
-   * Too few voters answered, or other proposers were faster, until the time was up. The value may
-   * still be decided: the next proposer finds it where it was accepted.
+   * The time limit passed because too few voters responded or other proposers were faster. The
+   * value may still be decided, because the next proposer finds it on the voters that accepted it.
    */
   | { readonly kind: 'no-majority' }
-  /** Nothing was proposed, because these members run a release that knows no decrees. */
+  /** Nothing was proposed, because these members run a release without topology decisions. */
   | { readonly kind: 'unknown-to'; readonly members: readonly MemberIndex[] };
 
 export interface ProposerParts {
-  /** The number of this node, which makes its ballots its own. */
+  /** This node's number, which makes its ballots unique. */
   readonly number: number;
   readonly clock: Clock;
   readonly random: Random;
-  /** Milliseconds after which a question counts as lost. */
+  /** Timeout for one request, in milliseconds. */
   readonly answerMs: number;
   /** Sends a request to any member, including this node. */
   readonly ask: (member: MemberIndex, request: DecreeRequest, budgetMs: number) => Promise<Answer>;
-  /** Whether the member knows these requests; undefined if nothing was heard of it yet. */
+  /** Returns whether the member supports consensus requests; undefined if that is not known yet. */
   readonly takesDecrees: (member: MemberIndex) => boolean | undefined;
 }
 
-/** The longest rest after the first attempt, about the time that an attempt takes. */
+/** Maximum backoff after the first attempt, roughly the duration of one attempt. */
 const REST_MS = 50;
 const REST_MS_MAX = 1_000;
 
 export class Proposer {
   readonly #parts: ProposerParts;
-  /** The latest round that this node knows of. */
+  /** The highest round that this node has seen. */
   #round = 0;
 
   constructor(parts: ProposerParts) {
     this.#parts = parts;
   }
 
-  /** Resolves within about `limitMs` milliseconds. Never rejects. */
+  /**
+   * Runs attempts until the epoch is decided. Resolves within about `limitMs` milliseconds and
+   * never rejects.
+   */
   async decide(proposal: Proposal, limitMs: number): Promise<Decision> {
     const { clock, random } = this.#parts;
     const endMs = clock.monotonicMs() + limitMs;
@@ -89,12 +93,15 @@ export class Proposer {
     }
   }
 
-  /** Those of the members that run a release which knows no decrees. */
+  /** Returns the members that run a release without topology decisions. */
   unknownTo(members: readonly MemberIndex[]): readonly MemberIndex[] {
     return members.filter((member) => this.#parts.takesDecrees(member) === false);
   }
 
-  /** The births by which a decree can name members as voters. Who does not answer has none. */
+  /**
+   * Fetches the members' disk ids, which a decision needs to name them as voters. Members that do
+   * not respond are left out.
+   */
   async birthsOf(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>> {
     const births = new Map<MemberIndex, number>();
     const asked = members.map(async (member) => {
@@ -122,8 +129,8 @@ export class Proposer {
   }
 
   /**
-   * Asks all voters. Resolves as soon as enough of them have granted it, or one of them tells that
-   * the epoch is decided; with undefined as soon as neither can happen any more.
+   * Sends a request to all voters. Resolves as soon as a quorum has granted it or a voter reports
+   * that the epoch is decided. Resolves with undefined as soon as neither is possible.
    */
   #poll<Kind extends 'promised' | 'accepted'>(
     voters: readonly Voter[],
@@ -152,8 +159,8 @@ export class Proposer {
   }
 
   /**
-   * A member that does not know the request would skip all that follows in the same frame. So it is
-   * asked only if it said that it knows it.
+   * Sends a request only to a member that has announced support for it, because any other member
+   * would skip the rest of the frame.
    */
   async #ask(member: MemberIndex, request: DecreeRequest, budgetMs: number): Promise<Answer> {
     if (this.#parts.takesDecrees(member)) return await this.#parts.ask(member, request, budgetMs);
@@ -167,16 +174,16 @@ interface Granted<Kind extends DecreeReply['kind']> {
 }
 
 /**
- * How many voters must agree: a majority. While their births are unknown, a voter that lost its
- * disk votes as if nothing had happened. Then all of them must agree, and it is enough that one of
- * them remembers.
+ * Returns the number of voters that must agree, normally a majority. While disk ids are unknown, a
+ * voter that lost its disk would vote undetected. Then all voters must agree, so that a single
+ * intact vote is enough.
  */
 export function quorumOf(voters: readonly Voter[]): number {
   const areNamed = voters.every(({ birth }) => birth !== UNKNOWN_BIRTH);
   return areNamed ? Math.floor(voters.length / 2) + 1 : voters.length;
 }
 
-/** What was accepted in the latest attempt that the promises tell of. */
+/** Returns the accepted value with the highest ballot among the promises. */
 function latestOf(
   promises: readonly Extract<DecreeReply, { kind: 'promised' }>[],
 ): Accepted | undefined {

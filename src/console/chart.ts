@@ -1,4 +1,4 @@
-// A chart of lines over time, drawn by uPlot.
+// A time-series line chart, rendered by uPlot.
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -6,15 +6,15 @@ import UPlot from 'uplot/dist/uPlot.esm.js';
 
 export interface Line {
   readonly name: string;
-  /** A CSS colour, or a variable of one. */
+  /** A CSS colour or colour variable. */
   readonly color: string;
-  /** One for each time; undefined: not known. */
+  /** One value per timestamp; undefined if unknown. */
   readonly values: readonly (number | undefined)[];
 }
 
 export interface ChartProps {
   readonly title: string;
-  /** Milliseconds since 1970, ascending. */
+  /** Timestamps in Unix milliseconds, ascending. */
   readonly times: readonly number[];
   readonly lines: readonly Line[];
   readonly text: (value: number) => string;
@@ -27,7 +27,10 @@ function timeText(seconds: number): string {
   return new Date(seconds * 1_000).toLocaleTimeString('en-GB', { timeStyle: 'short' });
 }
 
-/** Whether the page is dark: a chart is drawn with the colours that hold at that moment. */
+/**
+ * Returns whether dark mode is on. A chart must be redrawn when that changes, because its colours
+ * are fixed when it is drawn.
+ */
 function useDarkness(): boolean {
   const query = matchMedia('(prefers-color-scheme: dark)');
   const [isDark, setDark] = useState(query.matches);

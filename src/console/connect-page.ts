@@ -1,4 +1,4 @@
-// How a program connects to this very cluster, to copy.
+// The Connect page: copyable snippets that connect a client to this cluster.
 
 import { type ComponentChild, h } from 'preact';
 import { isLoggedIn, originOf, type Status } from './node-api.ts';

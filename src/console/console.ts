@@ -1,10 +1,10 @@
-// The console: a page that every node serves. It asks the same HTTP API as everybody, every second
-// for the status, and goes on through another node when its own one is gone.
+// The web console, a page that every node serves. It uses the public HTTP API, polls the status
+// every second, and fails over to another node when its own node is down.
 //
-//   #/             is it well, and what should I do?    overview-page.ts
+//   #/             health and recommended actions       overview-page.ts
 //   #/data/…       keys and values                      data-page.ts, key-page.ts
-//   #/traffic      the last hour                        traffic-page.ts
-//   #/ring         members that come and go             ring-page.ts
+//   #/traffic      traffic of the last hour             traffic-page.ts
+//   #/ring         joining and leaving members          ring-page.ts
 //   #/copies       health of the data                   copies-page.ts
 //   #/connect      snippets for clients                 connect-page.ts
 
@@ -30,7 +30,7 @@ import { TrafficPage } from './traffic-page.ts';
 import { spanText } from './words.ts';
 
 const ASK_MS = 1_000;
-/** A single answer that fails is no news. */
+/** Age at which the status counts as stale. A single failed poll is not reported. */
 const OLD_MS = 4_000;
 const PAGES = [
   ['', 'Overview'],
@@ -51,12 +51,12 @@ function placeIn(hash: string): readonly string[] {
       try {
         return decodeURIComponent(part);
       } catch {
-        return part; // typed by hand
+        return part; // malformed escape in a hand-typed URL
       }
     });
 }
 
-/** What the nodes said last, and when, by performance.now(). */
+/** The latest status, and when it was received, by performance.now(). */
 interface Heard {
   readonly status: Status;
   readonly atMs: number;
@@ -87,7 +87,7 @@ function Console(): ComponentChild {
       const isError = answer instanceof Error;
       setError(isError ? answer : undefined);
       if (!isError) setHeard({ status: answer as Status, atMs: performance.now() });
-      // Another try would be another failed login.
+      // Polling stops after a rejected login, because each retry would be another failed login.
       if (!isRefused(answer)) timer = setTimeout(next, ASK_MS);
     };
     next();
@@ -98,7 +98,7 @@ function Console(): ComponentChild {
   }, [round]);
   if (isRefused(error)) return h(Login, { error, again: () => setRound(round + 1) });
   const status = heard?.status;
-  // Only a page that is opened anew may ask them.
+  // The browser allows requests to newly joined nodes only after the page is reloaded.
   mustReload.current =
     error === undefined &&
     askedOrigin() === location.origin &&
@@ -147,7 +147,10 @@ function noAnswer(error: unknown, silentMs: number): ComponentChild {
   );
 }
 
-/** What fails on a page, as at an address that was typed by hand, leaves the others usable. */
+/**
+ * An error boundary, so that a failure on one page, such as from a mistyped URL, leaves the other
+ * pages usable.
+ */
 function Page({
   address,
   children,
@@ -222,7 +225,8 @@ function Login({
   readonly error: NodeError;
   readonly again: () => void;
 }): ComponentChild {
-  // Each answer is another error.
+  // Each response creates a new error object, so comparing them shows whether an attempt is
+  // pending.
   const [tried, setTried] = useState<NodeError>();
   const submit = (event: Event) => {
     event.preventDefault();

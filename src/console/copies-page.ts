@@ -1,4 +1,5 @@
-// Health of the data: hints, rebuilding, repair, the check of files, disk and memory left.
+// The Copies page shows the health of the data: hints, rebuilds, repair, scrubbing, and free disk
+// and memory.
 
 import { type ComponentChild, h } from 'preact';
 import { useState } from 'preact/hooks';
@@ -92,7 +93,7 @@ function RepairForm(): ComponentChild {
   const task = useTask();
   const start = () =>
     task.run(async () => {
-      const node = askedOrigin(); // no other will know of it
+      const node = askedOrigin(); // only this node knows the repair
       let latest: Repair = await (await askAt(node, '/v1/repairs', { method: 'POST' })).json();
       setRepair(latest);
       while (latest.isRunning) {

@@ -1,4 +1,4 @@
-// Keys: find them by a pattern, open one, make a new one. key-page.ts shows a single key.
+// The Data page: finds keys by pattern, and opens or creates a key. key-page.ts shows a single key.
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -9,7 +9,7 @@ import { askJson, type Keyspace } from './node-api.ts';
 import { keyText, panel, trouble, useLatest } from './parts.ts';
 import { countText } from './words.ts';
 
-/** The list grows by so many keys at a time. */
+/** Number of matching keys that are added to the list at a time. */
 const FOUND_PER_TURN = 200;
 const KEYSPACES_MS = 30_000;
 const COUNT_MS = 10_000;
@@ -17,7 +17,7 @@ const COUNT_MS = 10_000;
 interface Found {
   readonly keys: readonly KeyName[];
   readonly seen: number;
-  /** Where to go on; null at the end. */
+  /** The cursor at which the search continues; null at the end. */
   readonly next: string | null | undefined;
 }
 
@@ -93,7 +93,7 @@ function KeyList({
 }: {
   readonly keyspace: string;
   readonly opened: string | undefined;
-  /** With another one the list begins anew. */
+  /** A counter whose change restarts the listing. */
   readonly round: number;
 }): ComponentChild {
   const [pattern, setPattern] = useState('');
@@ -101,7 +101,7 @@ function KeyList({
     found: NOTHING,
     isRunning: true,
   });
-  /** Only the latest search goes on. */
+  /** The id of the latest search. Earlier searches stop when it changes. */
   const turn = useRef(0);
   const stop = () => {
     turn.current += 1;
@@ -188,7 +188,10 @@ function progressText({ keys, seen, next }: Found, isRunning: boolean): string {
   return `${countText(keys.length)} found among ${countText(seen)} keys${state}`;
 }
 
-/** With `*` or `?` the whole key must match, as in Redis; without them it contains the text. */
+/**
+ * Returns a key filter. With `*` or `?` the whole key must match, as in Redis; otherwise the key
+ * must contain the text.
+ */
 export function matcherOf(pattern: string): (key: string) => boolean {
   if (!/[*?]/.test(pattern)) return (key) => key.includes(pattern);
   const source = pattern

@@ -1,10 +1,10 @@
-// Keys and values as the console reads and writes them, over the HTTP API. A key travels as
-// base64url, because a path cannot carry every key.
+// Reads and writes keys and values for the console, over the HTTP API. Keys are sent as base64url,
+// because a URL path cannot carry every key.
 
 import { ask, askJson, NodeError } from './node-api.ts';
 import { bytesOfText, textOfBytes } from './value-text.ts';
 
-/** A key as a listing names it: text, or the base64 of bytes that are no text. */
+/** A key as it appears in a listing: text, or base64 for binary keys. */
 export interface KeyName {
   readonly key: string;
   readonly encoding: 'utf8' | 'base64';
@@ -12,18 +12,18 @@ export interface KeyName {
 
 export interface LoadedValue {
   readonly bytes: Uint8Array<ArrayBuffer>;
-  /** The same as text; undefined if it is none. */
+  /** The value as text; undefined if it is binary. */
   readonly text: string | undefined;
-  /** Size of the whole value, of which `bytes` may be the beginning. */
+  /** Size of the whole value, of which `bytes` may be only the beginning. */
   readonly size: number;
-  /** Milliseconds since 1970; undefined: never. */
+  /** Expiry time in Unix milliseconds; undefined if the value never expires. */
   readonly expiresAt: number | undefined;
 }
 
 export interface LoadedKey {
-  /** The newest first; none if there is no such key, several if they are siblings. */
+  /** The values, newest first: none if the key does not exist, several if it has siblings. */
   readonly values: readonly LoadedValue[];
-  /** With it a write replaces exactly what was read. */
+  /** The context with which a write replaces exactly what was read. */
   readonly context: string | undefined;
 }
 
@@ -47,7 +47,9 @@ export interface Holder {
   readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
 }
 
-/** Larger values are shown in part, and replaced only as a whole. */
+/**
+ * Maximum number of bytes shown. Larger values are truncated, and can only be replaced as a whole.
+ */
 export const SHOWN_BYTES_MAX = 256 * 1024;
 
 export function bytesOfBase64(text: string): Uint8Array<ArrayBuffer> {
@@ -58,13 +60,13 @@ function base64Of(bytes: Uint8Array): string {
   return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
 }
 
-/** The key in the path of a request, and in the address of its page. */
+/** Encodes a key as base64url, for request paths and page URLs. */
 export function codeOf({ key, encoding }: KeyName): string {
   const base64 = encoding === 'base64' ? key : base64Of(bytesOfText(key));
   return base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 }
 
-/** Throws if an address was mistyped. */
+/** Decodes a key from base64url. Throws if the URL was mistyped. */
 export function keyOfCode(code: string): KeyName {
   const base64 = code.replaceAll('-', '+').replaceAll('_', '/');
   if (!/^[\w+/]*$/.test(base64) || base64.length % 4 === 1) {
@@ -84,7 +86,7 @@ export async function loadKey(keyspace: string, code: string): Promise<LoadedKey
   const response = await ask(path, { headers }).catch((error: unknown) => {
     if (!(error instanceof NodeError)) throw error;
     if (error.code === 'NO_SUCH_KEY') return undefined;
-    // An empty value has no first byte.
+    // A range request fails for an empty value, because it has no first byte.
     if (error.status === 416) return ask(path);
     throw error;
   });
@@ -106,7 +108,7 @@ function loadedValue(
   return { bytes, text: textOfBytes(bytes, size > bytes.length), size, expiresAt };
 }
 
-/** All of a value, however large. */
+/** Fetches a complete value, however large. */
 export async function wholeValue(keyspace: string, code: string): Promise<Blob> {
   const response = await ask(pathOf(keyspace, code, '?encoding=base64url'));
   return response.blob();
@@ -127,7 +129,9 @@ function siblingsIn({ siblings }: SiblingsAnswer): LoadedValue[] {
   });
 }
 
-/** The key must be as it was read: otherwise nothing is written, and the error says so. */
+/**
+ * Returns the precondition headers that make a write fail if the key has changed since it was read.
+ */
 function guard({ context }: Pick<LoadedKey, 'context'>): Record<string, string> {
   return context === undefined ? { 'if-none-match': '*' } : { 'if-match': `"${context}"` };
 }

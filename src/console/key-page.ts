@@ -1,5 +1,5 @@
-// One key: its value as text, JSON or bytes, its siblings side by side, what each node has of it,
-// and the forms that change, expire and delete it.
+// The page for one key: its value as text, JSON or bytes, its siblings side by side, its state on
+// each node, and the forms that change, expire and delete it.
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
@@ -29,9 +29,9 @@ interface Place {
 }
 
 interface KeyPageProps extends Place {
-  /** When values expire whose writer says nothing; 0: never. */
+  /** The keyspace's default TTL; 0 means no expiry. */
   readonly usualTtlMs: number;
-  /** Called when the key was made or deleted. */
+  /** Called when the key was created or deleted. */
   readonly onListChange: () => void;
 }
 
@@ -47,7 +47,8 @@ export function KeyPage({
   const loading = useTask();
   useEffect(() => {
     loading.run(async () => setLoaded(await loadKey(keyspace, code)));
-    // It waits for nodes that are silent, and the value does not wait for it.
+    // The explanation loads separately, because it waits for unresponsive nodes and must not delay
+    // the value.
     let isLatest = true;
     explainKey(keyspace, code)
       .catch((error: Error) => error)
@@ -88,7 +89,10 @@ export function KeyPage({
   );
 }
 
-/** All values side by side; one of them may be taken as the beginning of the next. */
+/**
+ * Renders all siblings side by side. Any of them can be chosen as the starting point for the new
+ * value.
+ */
 function siblings({ values }: LoadedKey, take: (value: LoadedValue) => void): ComponentChild {
   const why = 'Their writers did not know of each other. What you save replaces them all.';
   return h(
@@ -116,7 +120,7 @@ function siblings({ values }: LoadedKey, take: (value: LoadedValue) => void): Co
   );
 }
 
-/** The ways in which a value can be shown. The first shows exactly what is stored. */
+/** Returns the views that can show a value. The first shows exactly what is stored. */
 function viewsOf({ text }: Pick<LoadedValue, 'text'>): readonly View[] {
   if (text === undefined) return ['Bytes'];
   return indentedJson(text) === undefined ? ['Text', 'Bytes'] : ['Text', 'JSON', 'Bytes'];
@@ -141,7 +145,7 @@ function ValueForm({
 }: KeyPageProps & { readonly loaded: LoadedKey; readonly again: () => void }): ComponentChild {
   const [chosen, setChosen] = useState(loaded.values[0]);
   const [view, setView] = useState<View>(chosen === undefined ? 'Text' : viewOf(chosen));
-  /** Undefined until somebody types: then the value keeps its bytes, whatever shows it. */
+  /** Undefined until the user types. Until then the value keeps its exact bytes in every view. */
   const [typedText, setTypedText] = useState<string>();
   const [typedSeconds, setTypedSeconds] = useState<string>();
   const task = useTask();
@@ -214,7 +218,7 @@ function ValueForm({
   );
 }
 
-/** What the form shows, and would save, of a value and what was typed in its place. */
+/** Computes what the form shows and would save, given the value and the text typed in its place. */
 function drawn(value: LoadedValue | undefined, typedText: string | undefined, view: View) {
   const { text = '' } = value ?? {};
   const lineEnd = lineEndIn(text);
@@ -224,13 +228,14 @@ function drawn(value: LoadedValue | undefined, typedText: string | undefined, vi
     const now = { bytes, text: value === undefined ? '' : value.text };
     return { bytes, text: shown(now, view), possible: viewsOf(now), isEditable };
   }
-  // A text field has `\n` between lines, whatever the value had.
+  // A text field uses `
+  // ` between lines, so the value's original line ending is restored.
   const bytes = bytesOfText(typedText.replaceAll('\n', lineEnd ?? '\n'));
   const possible = viewsOf({ text: typedText });
   return { bytes, text: shown({ bytes, text: typedText }, view), possible, isEditable };
 }
 
-/** A value keeps the time at which it expires, unless somebody typed another one. */
+/** Returns the TTL to save. A value keeps its expiry time unless the user typed another. */
 function ttlOf(typedSeconds: string | undefined, value: LoadedValue | undefined) {
   if (typedSeconds !== undefined) {
     return typedSeconds === '' ? undefined : Math.round(Number(typedSeconds) * 1_000);
@@ -276,7 +281,7 @@ function viewButtons(
   );
 }
 
-/** Stores a file as the value. It asks first if that would replace anything. */
+/** Stores a file as the value, after a confirmation if that would replace anything. */
 function UploadButton({
   loaded: { values },
   isEdited,
@@ -339,7 +344,7 @@ const FATES = {
   older: 'is older than another',
 } as const;
 
-/** Whether the replicas agree, as far as they answered. */
+/** Describes whether the replicas that responded agree. */
 function agreementText({ replicas, writes, isAgreed }: Explanation): string {
   if (isAgreed) return 'All nodes have the same.';
   const [silent, answered] = [true, false].map((wanted) => {
@@ -356,7 +361,7 @@ function agreementText({ replicas, writes, isAgreed }: Explanation): string {
   return `No answer from ${listText(silent)}.${others}`;
 }
 
-/** Who has which version: a column for each node, a row for each write. */
+/** Renders which node has which version: one column per node, one row per write. */
 function picture(explanation: Explanation): ComponentChild {
   const { replicas, standIns, writes, hintsFor, slot } = explanation;
   const holders = [...replicas, ...standIns];

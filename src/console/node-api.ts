@@ -1,5 +1,5 @@
-// What the console knows of the HTTP API: requests to a node, and to another one when that fails.
-// Writes are sent once. The types are the parts of the answers that the console uses.
+// The console's HTTP API client. Reads fail over to another node, while writes are sent only once.
+// The types describe the parts of the responses that the console uses.
 
 export interface Member {
   readonly name: string;
@@ -34,7 +34,7 @@ export interface Moves {
   readonly slotsLeft: number;
   readonly bytesLeft?: number;
   readonly leftMs?: number;
-  /** Slots that cannot go on without nodes that are down, and the names of these. */
+  /** Number of slots that are blocked by nodes that are down, and the names of those nodes. */
   readonly slotsWaiting?: number;
   readonly waitsFor?: readonly string[];
 }
@@ -77,16 +77,16 @@ export interface Keyspace {
   readonly w: number | string;
   readonly isLinearizable: boolean;
   readonly conflictRule: string;
-  /** Of values whose writer says nothing of it; 0: never. */
+  /** The default TTL; 0 means no expiry. */
   readonly ttlMs: number;
 }
 
-/** An error that a node describes, or that no node answers. */
+/** An error reported by a node, or the failure to reach any node. */
 export class NodeError extends Error {
-  /** 0 if no node answered. */
+  /** The HTTP status; 0 if no node responded. */
   readonly status: number;
   readonly fix: string;
-  /** As docs/errors.md has it; empty if no node answered. */
+  /** The error code from docs/errors.md; empty if no node responded. */
   readonly code: string;
 
   constructor(status: number, message: string, fix: string, code = '') {
@@ -105,37 +105,50 @@ interface Asked {
 }
 
 const TIMEOUT_MS = 15_000;
-/** Within it a node answers that is well; another one is asked then. */
+/**
+ * Timeout for a status request. A healthy node responds within it; otherwise another node is tried.
+ */
 const STATUS_MS = 2_500;
 const RETRY_MS = 5_000;
-/** Who was silent and is not asked again, because another one answers, may be well since. */
+/**
+ * Time after which a node's failure is forgotten. The node may have recovered without being tried
+ * again, because another node responds.
+ */
 const FORGET_MS = 3 * RETRY_MS;
-/** The header that tells the time has seconds, and an answer travels for a while. */
+/** Tolerance for the Date header, which has a resolution of seconds and is delayed in transit. */
 const CLOCK_ERROR_MS = 5_000;
 const SAVED_LOGIN = 'kvorum-login';
 
 let origin = location.origin;
 let others: readonly string[] = [];
-/** By the origin of a node: when it did not answer. */
+/** Maps a node's origin to the time at which it failed to respond. */
 const silentSince = new Map<string, number>();
 let login = sessionStorage.getItem(SAVED_LOGIN);
-/** The time by the node that answered last, and when that was, by performance.now(). */
+/**
+ * The wall-clock time reported by the node that responded last, and when it was received, by
+ * performance.now().
+ */
 let told = { wallMs: Date.now(), atMs: performance.now() };
-/** The nodes that this page may ask: those that were known when it was opened. */
+/** The nodes that this page may send requests to: those known when it was opened. */
 const allowed =
   document.querySelector<HTMLMetaElement>('meta[name=nodes]')?.content.split(' ') ?? [];
 
-/** The node that answers at the moment. */
+/** Returns the origin of the node that currently serves the console. */
 export function askedOrigin(): string {
   return origin;
 }
 
-/** The time by the clocks of the nodes: that of this machine may be wrong, or leap. */
+/**
+ * Returns the current time by the nodes' clocks, because the browser's clock may be wrong or jump.
+ */
 export function clusterMs(): number {
   return Math.round(told.wallMs + performance.now() - told.atMs);
 }
 
-/** Whether the browser lets no request of this page through to the node, as it joined later. */
+/**
+ * Returns whether the browser blocks this page's requests to a node, because the node joined after
+ * the page was opened.
+ */
 export function isBarred({ httpAddress }: Pick<Member, 'httpAddress'>): boolean {
   return !allowed.includes(httpAddress);
 }
@@ -144,7 +157,7 @@ export function originOf({ httpAddress }: Pick<Member, 'httpAddress'>): string {
   return `${location.protocol}//${httpAddress}`;
 }
 
-/** Remembers who is sent with every request, until the tab is closed. */
+/** Stores the credentials that are sent with every request, until the tab is closed. */
 export function logIn(user: string, password: string): void {
   const bytes = new TextEncoder().encode(`${user}:${password}`);
   login = `Basic ${btoa(String.fromCharCode(...bytes))}`;
@@ -160,7 +173,7 @@ export function isLoggedIn(): boolean {
   return login !== null;
 }
 
-/** Rejects with a NodeError for every status from 400 on. */
+/** Sends a request to one node. Rejects with a NodeError for any status of 400 or above. */
 export async function askAt(node: string, path: string, asked: Asked = {}): Promise<Response> {
   const { method = 'GET', body, timeoutMs = TIMEOUT_MS } = asked;
   const headers = new Headers(asked.headers);
@@ -168,7 +181,7 @@ export async function askAt(node: string, path: string, asked: Asked = {}): Prom
   // Over plain HTTP a browser does not tell the node that a request is same-origin.
   if (node === location.origin) headers.set('x-requested-with', 'kvorum-console');
   const signal = AbortSignal.timeout(timeoutMs);
-  // Without `omit` the browser asks for a password in a window of its own.
+  // Without `omit` the browser would show its own password dialog.
   const request = {
     method,
     body,
@@ -194,7 +207,7 @@ export async function askAt(node: string, path: string, asked: Asked = {}): Prom
   throw new NodeError(response.status, message, fix, code);
 }
 
-/** An answer may also stop in its middle: then there is none. */
+/** Buffers the whole body, so that a response that stops midway counts as no response. */
 async function whole(begun: Promise<Response>): Promise<Response> {
   const response = await begun;
   const { status, statusText, headers } = response;
@@ -203,8 +216,8 @@ async function whole(begun: Promise<Response>): Promise<Response> {
 }
 
 /**
- * Asks the node that served this page. If that does not answer a read, the others are asked one by
- * one, and it is tried again later. Writes go to the node that answered last.
+ * Sends a request to the node that served this page. If it does not respond to a read, the other
+ * nodes are tried in turn, and it is retried later. Writes go to the node that responded last.
  */
 export async function ask(path: string, asked: Asked = {}): Promise<Response> {
   const nodes = asked.method === undefined ? candidates() : [origin];
@@ -234,7 +247,7 @@ function candidates(): readonly string[] {
   return able.length > 0 ? able : all;
 }
 
-/** Whether the node did not answer this browser when it was asked a short time ago. */
+/** Returns whether the node recently failed to respond to this browser. */
 export function isSilent(member: Member): boolean {
   const silent = silentSince.get(originOf(member));
   return silent !== undefined && performance.now() - silent < FORGET_MS;

@@ -1,4 +1,4 @@
-// Is it well, and what should I do? The verdict, what is wrong with its remedy, and the nodes.
+// The Overview page: the cluster's health, its problems with recommended actions, and the nodes.
 
 import { type ComponentChild, h } from 'preact';
 import { isSilent, type Member, type Status } from './node-api.ts';
@@ -13,17 +13,20 @@ export interface Advice {
 
 const FULL_SOON_PERCENT = 15;
 
-/** Also a node that has not been heard since the one that answers was started. */
+/**
+ * Returns whether a current member is down. That includes members that the queried node has not
+ * heard from since it started.
+ */
 export function isDown({ isAlive, state }: Member): boolean {
   return state !== 'gone' && state !== 'lost' && !isAlive;
 }
 
-/** What an operator should know, the worst first. */
+/** Returns the problems that an operator should know about, worst first. */
 export function adviceOn(status: Status): readonly Advice[] {
   const { members, moves, reads, writes } = status;
   const advice: Advice[] = [];
   const refused = [reads === 'all' ? [] : 'reads', writes === 'all' ? [] : 'writes'].flat();
-  // A suspended node explains its refusals in a warning.
+  // A suspended node explains its rejections in a warning of its own.
   if (refused.length > 0 && status.self.stage !== 'suspended') {
     const extent = reads === 'none' || writes === 'none' ? 'all' : 'some';
     const what = `The nodes refuse ${refused.join(' and ')} of ${extent} keys`;
@@ -110,7 +113,7 @@ export function OverviewPage({
   isOld,
 }: {
   readonly status: Status;
-  /** No node answers: whether it is well is not known. */
+  /** Whether the status is stale because no node responds, so that the health is unknown. */
   readonly isOld: boolean;
 }): ComponentChild {
   const advice = adviceOn(status);
@@ -136,7 +139,7 @@ export function OverviewPage({
         h(
           'ul',
           { class: 'advice' },
-          // Without keys: text that is being selected stays while times in it go on.
+          // The items have no keys, so that a text selection survives updates of the times in it.
           advice.map(({ level, what, remedy }) =>
             h('li', { class: level }, h('b', null, what), h('span', null, remedy)),
           ),

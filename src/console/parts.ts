@@ -1,4 +1,4 @@
-// Parts that several pages of the console use.
+// UI components shared by several pages of the console.
 
 import { type ComponentChild, type ComponentChildren, h } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -40,7 +40,7 @@ export function table(
   );
 }
 
-/** The colour of a node: the same on every page. */
+/** Returns the colour of a node, which is the same on every page. */
 export function colorOf(name: string, names: readonly string[]): string {
   return `var(--node-${names.indexOf(name) % 8})`;
 }
@@ -55,7 +55,7 @@ export function bar(share: number, label: string): ComponentChild {
   );
 }
 
-/** The name of a key, with all that one could not see in it. */
+/** Renders a key name, with invisible characters shown as escapes. */
 export function keyText({ key, encoding }: KeyName): ComponentChild {
   if (key === '') return h('small', null, 'the empty key');
   if (encoding === 'base64') return [key, h('small', null, ' base64')];
@@ -65,7 +65,7 @@ export function keyText({ key, encoding }: KeyName): ComponentChild {
 export interface Task {
   readonly isRunning: boolean;
   readonly error: unknown;
-  /** Runs the action, unless one is running. What it throws becomes `error`. */
+  /** Runs the action unless one is already running. Anything that it throws becomes `error`. */
   readonly run: (action: () => Promise<void>) => void;
 }
 
@@ -85,7 +85,7 @@ export function useTask(): Task {
   return { ...state, run };
 }
 
-/** What went wrong and what to do, or nothing. */
+/** Renders an error with its fix, or nothing if there is no error. */
 export function trouble(error: unknown): ComponentChild | null {
   if (error === undefined) return null;
   const fix = error instanceof NodeError ? error.fix : '';
@@ -100,8 +100,8 @@ export function trouble(error: unknown): ComponentChild | null {
 }
 
 /**
- * What `load` returned last, again every `everyMs`; undefined until the first answer. An answer
- * that fails keeps the one before.
+ * Polls `load` every `everyMs` and returns its latest result; undefined until the first one. A
+ * failed poll keeps the previous result.
  */
 export function useLatest<T>(
   load: () => Promise<T>,
@@ -127,7 +127,7 @@ export function useLatest<T>(
   return latest;
 }
 
-/** Asks before something is done. The keyboard is at the answer that does nothing. */
+/** A confirmation dialog. The keyboard focus starts on the harmless "No" button. */
 export function Question({
   children,
   label,
@@ -136,7 +136,7 @@ export function Question({
   no,
 }: {
   readonly children?: ComponentChildren;
-  /** What the button says that does it. */
+  /** The label of the confirming button. */
   readonly label: string;
   readonly isBusy?: boolean;
   readonly yes: () => void;
@@ -156,7 +156,7 @@ export function Question({
   );
 }
 
-/** A button that asks before it acts. */
+/** A button that asks for confirmation before it acts. */
 export function Confirmed({
   label,
   question,
@@ -190,7 +190,7 @@ export function CopyText({ text }: { readonly text: string }): ComponentChild {
     setTimeout(() => setCopied(false), 1_500);
   };
   const label = isCopied ? 'Copied' : 'Copy';
-  // Browsers allow it on pages from this machine and over TLS only.
+  // Browsers provide the clipboard only on localhost and over TLS.
   const button = navigator.clipboard && h('button', { type: 'button', onClick: copy }, label);
   return h('div', { class: 'snippet' }, h('pre', null, h('code', null, text)), button);
 }

@@ -1,5 +1,5 @@
-// The ring: who has which slots, nodes that join and leave as it happens, and the changes that an
-// operator may ask for. Nothing moves before the number of slots was shown and confirmed.
+// The Ring page: slot ownership, live progress of joins and leaves, and the membership changes that
+// an operator can request. Nothing migrates until the number of slots has been shown and confirmed.
 
 import { type ComponentChild, h } from 'preact';
 import { useState } from 'preact/hooks';
@@ -91,7 +91,7 @@ function ring({ owners, members }: Status): ComponentChild {
       h('title', null, `${name}: slots ${from} to ${to}`),
     ),
   );
-  // While a node is down, others answer for its slots.
+  // Shares are counted from `owners`, because other nodes serve the slots of a node that is down.
   const slotsOf = (owner: string) =>
     owners.reduce((sum, [from, to, name]) => sum + (name === owner ? to + 1 - from : 0), 0);
   const shares = names.flatMap((name) => {
@@ -109,7 +109,7 @@ function ring({ owners, members }: Status): ComponentChild {
   );
 }
 
-/** An arc of the ring between two shares of the whole turn. */
+/** Returns the SVG path of an arc between two fractions of the full circle. */
 function arc(from: number, to: number): string {
   const at = (share: number) => {
     const angle = 2 * Math.PI * share - Math.PI / 2;
@@ -147,7 +147,8 @@ function MemberRow({
         setIdea(undefined);
       } catch (error) {
         if (!(error instanceof NodeError && error.code === 'CONFIRMATION_REQUIRED')) throw error;
-        // The cluster has changed since the preview: ask again, with the consequence.
+        // The cluster has changed since the preview, so the user is asked again and shown the
+        // consequence.
         setIdea({ ...shown, copyLoss: [error.message] });
       }
     });
@@ -195,11 +196,11 @@ function memberText(member: Member): string {
   return member.state === 'in' ? slots : `${member.state}, ${slots}`;
 }
 
-/** As POST /v1/plan answers it. */
+/** The response of POST /v1/plan. */
 interface Preview {
   readonly slots: number;
   readonly bytes?: number;
-  /** Which copies would be given up. Nodes of the previous release do not tell. */
+  /** The replicas that would be given up. Nodes of the previous release do not report this. */
   readonly copyLoss?: readonly string[];
 }
 
@@ -209,7 +210,7 @@ function givesUpCopies({ copyLoss = [] }: Preview): boolean {
 
 interface Idea extends Preview {
   readonly what: string;
-  /** As POST /v1/plan takes it. */
+  /** The request body for POST /v1/plan. */
   readonly body: object;
   readonly request: { readonly method: string; readonly body?: string };
   readonly query?: string;

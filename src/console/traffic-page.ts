@@ -1,5 +1,5 @@
-// Traffic of the last hour: requests, errors and latencies, by node and command. Every node keeps
-// its own hour, so this page asks each of them.
+// The Traffic page: requests, errors and latencies of the last hour, by node and command. Every
+// node keeps its own history, so this page queries each of them.
 
 import { type ComponentChild, h } from 'preact';
 import { useRef, useState } from 'preact/hooks';
@@ -18,9 +18,9 @@ import {
 import { colorOf, keyText, panel, table, useLatest } from './parts.ts';
 import { countText, listText, millisText } from './words.ts';
 
-/** As GET /v1/traffic tells it: one point for each `everyMs`. */
+/** The response of GET /v1/traffic, with one point per `everyMs`. */
 interface Traffic {
-  /** Nodes of older releases do not say it. */
+  /** The node's name. Nodes of older releases do not report it. */
   readonly node?: string;
   readonly everyMs: number;
   readonly points: readonly Point[];
@@ -54,7 +54,7 @@ export function TrafficPage({ status }: { readonly status: Status }): ComponentC
     const answers = originsOf(members, status).map(async ([member, origin]) => {
       const response = await askAt(origin, '/v1/traffic', { timeoutMs: ASK_MS });
       const { node = member.name, everyMs, points } = (await response.json()) as Traffic;
-      // The nodes do not count in the same moment.
+      // Points are aligned to a common grid, because the nodes do not sample at the same moment.
       const aligned = points.map((each) => ({
         ...each,
         atMs: everyMs * Math.round(each.atMs / everyMs),
@@ -99,8 +99,9 @@ export function TrafficPage({ status }: { readonly status: Status }): ComponentC
 }
 
 /**
- * Where to ask each member. The one that this page asks may have no other address that can be
- * reached from here, as in a container.
+ * Returns the origin at which to query each member. The node that serves the console is queried at
+ * its current origin, because its own address may be unreachable from the browser, as in a
+ * container.
  */
 function originsOf(
   members: readonly Member[],
@@ -111,7 +112,7 @@ function originsOf(
   });
 }
 
-/** With others the nodes are asked anew. */
+/** Returns a key for the set of queried nodes. Polling restarts when it changes. */
 function askedNames(members: readonly Member[], { self }: Status): string {
   return [self, ...members].map(({ name }) => name).join();
 }
@@ -199,7 +200,10 @@ interface HotKey extends KeyName {
   readonly perSecond: number;
 }
 
-/** Nothing without the right to it: the names of keys tell more than figures do. */
+/**
+ * The table of hot keys. It is hidden without the permission, because key names reveal more than
+ * statistics do.
+ */
 function HotKeyTable({
   members,
   status,
@@ -207,7 +211,7 @@ function HotKeyTable({
   readonly members: readonly Member[];
   readonly status: Status;
 }): ComponentChild {
-  /** Each further question would be another line of ACL LOG. */
+  /** Polling stops after a denial, because each further request would add an ACL LOG entry. */
   const isRefused = useRef(false);
   const load = async (): Promise<readonly HotKey[]> => {
     if (isRefused.current) return [];

@@ -20,26 +20,26 @@ test('JSON gets a line for each value, as JSON.stringify() would write it', () =
   );
 });
 
-test('numbers of JSON keep their digits, and members their order', () => {
+test('JSON numbers keep their digits, and fields keep their order', () => {
   const text = '{"id":12345678901234567890,"price":1.10,"2":1e400,"1":-0}';
   equal(indentedJson(text)?.replaceAll(/\s/g, ''), text);
   equal(indentedJson('{"a":1,}'), undefined);
 });
 
-test('JSON of many levels stays small', () => {
+test('deeply nested JSON stays small', () => {
   const text = `${'['.repeat(5_000)}1${']'.repeat(5_000)}`;
   equal(indentedJson(text)?.replaceAll(/\s/g, ''), text);
   equal((indentedJson(text) ?? '').length < 1_000_000, true);
 });
 
-test('the ends of lines are known, unless they differ', () => {
+test('line endings are detected, unless they are mixed', () => {
   equal(lineEndIn('one line'), '\n');
   equal(lineEndIn('a\r\nb\r\n'), '\r\n');
   equal(lineEndIn('a\rb'), '\r');
   equal(lineEndIn('a\r\nb\n'), undefined);
 });
 
-test('the beginning of a text may end within a character', () => {
+test('a truncated text may end inside a character', () => {
   const cut = bytesOfText('größer').subarray(0, 3);
   equal(textOfBytes(cut), undefined);
   equal(textOfBytes(cut, true), 'gr');
@@ -51,7 +51,7 @@ test('bytes that are not shown are counted', () => {
   equal(hexOf(new Uint8Array(65_537)).split('\n').at(-1), '… and 1 more bytes');
 });
 
-test('characters that cannot be seen are written out', () => {
+test('invisible characters are shown as escapes', () => {
   deepEqual(visiblePieces('a\r\nb\u202ec'), [
     { text: 'a', isEscape: false },
     { text: '\\r\\n', isEscape: true },

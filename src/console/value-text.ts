@@ -1,21 +1,23 @@
-// Values and keys as text that can be read and edited, without a change of what nobody touched:
-// numbers of JSON keep their digits, lines their ends, and bytes that are no text are shown as
-// bytes.
+// Converts values and keys to readable, editable text without changing what the user did not touch:
+// JSON numbers keep their digits, lines keep their endings, and binary data is shown as bytes.
 
-/** Deeper levels of JSON are not moved further to the right. */
+/** Maximum indentation depth of JSON. Deeper levels are not indented further. */
 const INDENTS_MAX = 20;
 const ROW_BYTES = 16;
-/** 64 KiB. */
+/** Maximum number of hex dump rows, which is 64 KiB. */
 const ROWS_MAX = 4_096;
 const JSON_PART = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
-/** What cannot be seen, or turns the text after it around. */
+/** Matches characters that are invisible or change the text direction. */
 const UNSEEN = /[\p{Cc}\u200b\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/u;
 
 export function bytesOfText(text: string): Uint8Array<ArrayBuffer> {
   return new TextEncoder().encode(text);
 }
 
-/** Undefined if the bytes are no UTF-8. The beginning of a text may end within a character. */
+/**
+ * Decodes UTF-8, or returns undefined if the bytes are invalid. With `isBeginning` they may end
+ * inside a character.
+ */
 export function textOfBytes(bytes: Uint8Array, isBeginning = false): string | undefined {
   try {
     const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -26,7 +28,7 @@ export function textOfBytes(bytes: Uint8Array, isBeginning = false): string | un
 }
 
 /**
- * JSON with a line for each value; undefined if the text is none. JSON.parse() only checks it,
+ * Pretty-prints JSON, or returns undefined if the text is not JSON. JSON.parse() only validates it,
  * because it would round large numbers.
  */
 export function indentedJson(text: string): string | undefined {
@@ -54,15 +56,16 @@ export function indentedJson(text: string): string | undefined {
 }
 
 /**
- * How the lines of a text end; undefined if they end in several ways. A text field makes `\n` of
- * all of them.
+ * Returns the line ending of a text, or undefined if it has mixed endings. A text field converts
+ * all of them to `
+ * `.
  */
 export function lineEndIn(text: string): string | undefined {
   const [end = '\n', ...others] = new Set(text.match(/\r\n|\r|\n/g));
   return others.length === 0 ? end : undefined;
 }
 
-/** Sixteen bytes a row, in hexadecimal and as characters. */
+/** Formats a hex dump with sixteen bytes per row, in hexadecimal and as characters. */
 export function hexOf(bytes: Uint8Array): string {
   const rows: string[] = [];
   for (let at = 0; at < bytes.length && rows.length < ROWS_MAX; at += ROW_BYTES) {
@@ -80,7 +83,7 @@ export function hexOf(bytes: Uint8Array): string {
   return rows.join('\n');
 }
 
-/** The text in pieces: those that cannot be seen are written as escapes, and marked. */
+/** Splits a text into pieces. Pieces of invisible characters are escaped and marked. */
 export function visiblePieces(
   text: string,
 ): readonly { readonly text: string; readonly isEscape: boolean }[] {

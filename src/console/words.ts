@@ -1,4 +1,4 @@
-// Numbers, sizes and times as the console shows them.
+// Formats numbers, sizes and times for the console.
 
 import { clusterMs } from './node-api.ts';
 
@@ -25,7 +25,7 @@ const STEPS: readonly (readonly [seconds: number, unit: string])[] = [
   [1, 'second'],
 ];
 
-/** `3 minutes`; `0 seconds` at least. */
+/** Formats a duration as `3 minutes`. Negative durations become `0 seconds`. */
 export function spanText(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1_000));
   const [size, unit] = STEPS.find(([each]) => seconds >= each) ?? [1, 'second'];

@@ -1,8 +1,8 @@
-// The topology by which a node with `--join` starts. At every start it asks a node of the cluster
-// to be a member with its present addresses. If its directory already belongs to the cluster, it
-// also starts when nobody answers, with the topology that it has there.
+// Obtains the topology with which a node with `--join` starts. At every start the node requests
+// membership, with its current addresses, from a node of the cluster. If its directory already
+// belongs to the cluster, the node also starts without a response, and uses its stored topology.
 //
-//   address → HTTP address: as given, or what the Redis port there says → POST /v1/members
+//   address → HTTP address (as given, or as the Redis port reports it) → POST /v1/members
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_USER } from '../access/user.ts';
@@ -22,26 +22,29 @@ import { readIdentity } from '../storage/open-engine.ts';
 import { type AgreedTopology, isPresent, type Topology } from '../topology/topology.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
 
-/** Nodes that start together with the one that joins are ready by then. */
+/** Timeout for joining. It is long enough for seed nodes that start at the same time. */
 const PATIENCE_MS = 30_000;
 const REST_MS = 500;
-/** A change of the topology may take so long. */
+/** Timeout for one join request, which includes a topology change. */
 const JOIN_MS = 15_000;
-/** For a node that can start without an answer. */
+/** Request timeout for a node that can start without a response. */
 const BRIEF_MS = 2_000;
-/** First and longest pause between two searches for members that do not answer. */
+/** Initial and maximum interval between searches for members that do not respond. */
 const SEARCH_MS = 1_000;
 const SEARCH_MS_MAX = 15_000;
-/** Refusals that another attempt would not change. */
+/** Errors that a retry would not change. */
 const FINAL: readonly ErrorCode[] = ['CONFIRMATION_REQUIRED', 'FOREIGN_DIRECTORY'];
 
 export interface JoinedCluster {
   readonly topology: Topology;
-  /** Undefined if no member has answered, or if the cluster has no UUID. */
+  /** Undefined if no member has responded, or if the cluster has no UUID. */
   readonly clusterUuid?: ClusterUuid | undefined;
 }
 
-/** Rejects with BAD_OPTION if the cluster refuses this node, or with the last error of all. */
+/**
+ * Joins the cluster. Rejects with BAD_OPTION if the cluster rejects this node, and otherwise with
+ * the error of the last attempt.
+ */
 export async function joinCluster(
   config: NodeConfig,
   disk: Disk,
@@ -87,8 +90,9 @@ export async function joinCluster(
 }
 
 /**
- * Looks for members that do not answer, until the node is closed. If all nodes of a cluster were
- * moved while they were stopped, they find each other by those that `--join` or the list names.
+ * Searches for unreachable members until the node is closed. If all nodes of a cluster got new
+ * addresses while they were stopped, they find each other through the addresses in `--join` or the
+ * member list.
  */
 export async function findMembers(config: NodeConfig, node: Node, isOver: () => boolean) {
   const { join, isListed, member, topology } = config;
@@ -111,14 +115,17 @@ async function learnFrom(place: Place, node: Node): Promise<void> {
   node.members.learnPlaces(answer as TopologyReport);
 }
 
-/** A node joins as the user whose password it has itself, by default as `default`. */
+/**
+ * Returns the credentials with which this node joins: its own password, for KVORUM_USER or
+ * `default`.
+ */
 function nodeLogin({ users }: NodeConfig): Login | undefined {
   const password = passwordIn(users);
   const user = process.env.KVORUM_USER ?? DEFAULT_USER;
   return password === undefined ? undefined : { user, password };
 }
 
-/** The members that may be asked too. */
+/** Returns the HTTP addresses of the other members in a stored topology. */
 function othersIn(known: AgreedTopology | undefined, name: string): Address[] {
   const others = known?.members.filter((member) => member.name !== name && isPresent(member)) ?? [];
   return others.map(({ httpAddress }) => httpAddress);
@@ -126,12 +133,15 @@ function othersIn(known: AgreedTopology | undefined, name: string): Address[] {
 
 interface Place {
   readonly address: Address;
-  /** Undefined: asked without TLS. */
+  /** Undefined for a plaintext connection. */
   readonly tls: { readonly ca: Buffer | undefined } | undefined;
   readonly login: Login | undefined;
 }
 
-/** The addresses, with TLS as this node has it itself; with both while the cluster is moved. */
+/**
+ * Returns the endpoints to try for these addresses: with TLS if this node uses it, and also without
+ * TLS unless it is required.
+ */
 async function placesAt(addresses: readonly Address[], config: NodeConfig): Promise<Place[]> {
   const { tls, isTlsRequired } = config.security;
   const login = nodeLogin(config);
@@ -142,7 +152,7 @@ async function placesAt(addresses: readonly Address[], config: NodeConfig): Prom
   ]);
 }
 
-/** Asks one after the other. Rejects with the first error if nobody answers. */
+/** Tries the endpoints in order. Rejects with the first error if none responds. */
 async function firstAnswer<Answer>(
   places: readonly Place[],
   ask: (place: Place) => Promise<Answer>,
@@ -178,7 +188,7 @@ function callTo(address: Address, path: string, { login, tls, timeoutMs }: Quest
   return { url, login, timeoutMs, ca: tls?.ca };
 }
 
-/** The HTTP address of the node that listens at `address`, for HTTP or for Redis clients. */
+/** Returns the HTTP address of the node that listens at `address` for HTTP or for Redis clients. */
 async function httpAddressOf(question: Question): Promise<Address> {
   const { address, tls, timeoutMs } = question;
   try {
@@ -196,7 +206,7 @@ async function httpAddressOf(question: Question): Promise<Address> {
   throw new KvorumError('BAD_OPTION', `${address} does not say where its node serves HTTP`, fix);
 }
 
-/** Whether something answered, but not with HTTP. */
+/** Whether the server responded in a protocol other than HTTP. */
 function isOtherProtocol(error: unknown): boolean {
   const cause = error instanceof Error ? error.cause : undefined;
   return cause instanceof Error && 'code' in cause && String(cause.code).startsWith('HPE_');

@@ -1,6 +1,6 @@
-// Tests the merge functions of keyspaces before a node serves with them. A module may have recorded
-// values beside it: those for `cart-merge.ts` are in `cart-merge.corpus`, one on each line as it
-// was stored. A line that begins with `base64:` holds bytes that are not text.
+// Tests the merge functions of keyspaces before a node uses them. A module may have a corpus of
+// recorded values next to it: `cart-merge.corpus` for `cart-merge.ts`, with one stored value per
+// line. A line that begins with `base64:` holds binary data.
 
 import { basename } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -14,7 +14,10 @@ import { type Candidate, register } from '../merge/laws.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { badMerge } from '../merge/module-function.ts';
 
-/** Merging takes kilobytes; a function that needs more than this is out of control. */
+/**
+ * Heap limit for user modules. A merge needs kilobytes, so a function that exceeds the limit is
+ * running away.
+ */
 const HEAP_MB = 128;
 const BASE64 = 'base64:';
 
@@ -35,13 +38,13 @@ export function triedText({ name, triedCount, recordedIn }: Tried): string {
   return `${name}: lawful, ${triedCount} equations hold on ${values}`;
 }
 
-/** Values from a running cluster. */
+/** Values sampled from a running cluster. */
 export interface Stored {
   readonly values: readonly Uint8Array[];
   readonly keyspace: string;
 }
 
-/** The worker threads for modules of users. */
+/** Creates the worker threads that run user modules. */
 export function guestJobs(): Jobs {
   return nodeJobs({
     directory: undefined,
@@ -99,8 +102,8 @@ function valueIn(line: string): Buffer {
 }
 
 /**
- * The text of a file; undefined if it does not exist. Throws BAD_OPTION if it is not text, or
- * BAD_MERGE.
+ * Returns the text of a file, or undefined if it does not exist. Throws BAD_OPTION if the file is
+ * not text, and BAD_MERGE if it is unreadable.
  */
 function textOf(path: string): string | undefined {
   try {

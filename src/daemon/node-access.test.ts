@@ -1,5 +1,6 @@
-// Users of files and users of ACL SETUSER, across restarts: the latest change wins. The nodes have
-// real files and data directories; the records of their cluster are a variable.
+// Tests users from ACL files and from ACL SETUSER across restarts: the latest change wins. The
+// nodes have real files and data directories, while the cluster's user records are kept in a
+// variable.
 
 import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -22,7 +23,7 @@ const hashed = (password: string) => `#${tokenHash(password)}`;
 
 class Cluster {
   hasMajority = true;
-  /** KVORUM_PASSWORD. */
+  /** The value of KVORUM_PASSWORD. */
   password: string | undefined;
   readonly #directory = mkdtempSync(join(tmpdir(), 'kvorum-users-'));
   readonly #nodes = new Map<string, AccessControl>();
@@ -66,7 +67,7 @@ class Cluster {
   };
 }
 
-/** The passwords `one`, `two` and `three` with which the user can log in. */
+/** Returns which of the passwords `one`, `two` and `three` the user can log in with. */
 function validPasswords(access: AccessControl, name: string): string[] {
   const { secrets = [], isOn = false } = access.userCalled(name) ?? {};
   return ['one', 'two', 'three'].filter((each) => isOn && secrets.includes(tokenHash(each)));
@@ -92,7 +93,7 @@ test('ACL SETUSER survives a restart, but not a change of the user in the file',
   equal(readFileSync(cluster.path('n1', 'users'), 'utf8').includes('two"'), false);
 });
 
-test('a changed user that leaves the file is gone on all nodes, and can return', async (t) => {
+test('a changed user removed from the file is gone on all nodes, and can return', async (t) => {
   const cluster = new Cluster(t);
   const line = `user app on ${hashed('one')}`;
   const n2 = await cluster.start('n2', line);
@@ -127,7 +128,7 @@ test('a password is rotated without a moment in which the new one fails', async 
   deepEqual(validPasswords(await cluster.start('n2', line('two')), 'default'), ['two']);
 });
 
-test('a new password ends a lock-out at once, and elsewhere when a majority is back', async (t) => {
+test('a new password ends a lock-out locally at once, elsewhere with a majority', async (t) => {
   const cluster = new Cluster(t);
   const n2 = await cluster.start('n2', '');
   await (await cluster.start('n1', '')).setUser('default', ['reset']);
@@ -136,7 +137,7 @@ test('a new password ends a lock-out at once, and elsewhere when a majority is b
   deepEqual(validPasswords(n1, 'default'), ['three']);
   deepEqual(validPasswords(n2, 'default'), []);
   cluster.hasMajority = true;
-  // A later ACL SETUSER is not undone by the change that was waiting.
+  // The pending change does not undo a later ACL SETUSER.
   await n1.setUser('default', [hashed('one')]);
   await n1.publishSettings();
   deepEqual(validPasswords(n2, 'default'), ['one', 'three']);
@@ -169,7 +170,7 @@ test('ACL LOAD undoes ACL SETUSER, and changes nothing if the file is wrong', as
   deepEqual(validPasswords(n1, 'app'), ['one']);
 });
 
-test('a damaged file of saved users is replaced', async (t) => {
+test('a corrupt file of saved users is replaced', async (t) => {
   const cluster = new Cluster(t);
   await (await cluster.start('n1', 'user app on')).setUser('app', [hashed('one')]);
   writeFileSync(cluster.path('n1', 'users'), '{"format":1,"users":[{"na');
@@ -177,7 +178,7 @@ test('a damaged file of saved users is replaced', async (t) => {
   equal((await cluster.start('n1', '')).userCalled('app'), undefined);
 });
 
-test('a password that both settings have does not make a restart a change', async (t) => {
+test('a password present in both settings does not count as a change at restart', async (t) => {
   const cluster = new Cluster(t);
   cluster.password = 'one';
   const line = 'user default on >one ~* +@all';

@@ -1,4 +1,5 @@
-// Who may come in to a node: its users from the settings, and those that the cluster has decided.
+// Builds a node's access control from the users in its settings and the users that the cluster has
+// decided on.
 
 import { existsSync } from 'node:fs';
 import { DEFAULT_USER, type UserRecord } from '../access/user.ts';
@@ -22,13 +23,13 @@ export type NodeAccess = AccessControl;
 interface Parts {
   readonly clock: Clock;
   readonly log: Log;
-  /** Undefined while the node opens. */
+  /** Returns the node, or undefined while it is still opening. */
   readonly running: () => Node | undefined;
 }
 
 /**
- * For the servers, which listen before the node is open: so the users are those that its directory
- * knows. Rejects with BAD_OPTION.
+ * Creates the access control for the servers. They listen before the node is open, so the users are
+ * read from its data directory. Rejects with BAD_OPTION.
  */
 export async function accessControlOf(config: NodeConfig, parts: Parts): Promise<AccessControl> {
   const decided = await decidedUsers(config.dataDirectory);
@@ -41,14 +42,14 @@ export async function accessControlOf(config: NodeConfig, parts: Parts): Promise
   return access;
 }
 
-/** What a data directory knows of users. */
+/** The users stored in a data directory. */
 interface StoredUsers {
   readonly decided: readonly UserRecord[];
-  /** The users of the settings as the node last read them. */
+  /** The users from the settings, as the node last read them. */
   readonly saved?: readonly UserRecord[] | undefined;
 }
 
-/** The same without a data directory. Rejects with BAD_OPTION. */
+/** Creates the access control without reading a data directory. Rejects with BAD_OPTION. */
 export async function configuredAccess(
   config: NodeConfig,
   parts: Parts,
@@ -75,7 +76,10 @@ export async function configuredAccess(
   return access;
 }
 
-/** If the directory cannot be read, nobody comes in: the node will say why when it opens it. */
+/**
+ * Reads the users that the cluster has decided on. If the directory is unreadable, all logins are
+ * denied; the node reports the cause when it opens the directory.
+ */
 async function decidedUsers(directory: string): Promise<readonly UserRecord[]> {
   if (!existsSync(directory)) return [];
   try {
@@ -86,7 +90,10 @@ async function decidedUsers(directory: string): Promise<readonly UserRecord[]> {
   }
 }
 
-/** For a node that has opened: publishes what has changed, and says which settings do not apply. */
+/**
+ * Publishes changed user settings and logs the settings that are overridden. Called once the node
+ * has opened.
+ */
 export function applyUserSettings(access: AccessControl, log: Log): void {
   void access.publishSettings();
   const { overruled } = access;

@@ -36,14 +36,15 @@ import { StartingStore } from './starting-store.ts';
 
 /**
  * How long a node waits for the other members before it serves. Serving earlier would show clients
- * gaps in the ring where members are alive. Since a member may be down, a quorum for every slot
- * suffices after the first time; after the second the node serves those slots that have a quorum.
+ * gaps in the ring although members are alive. Because a member may be down, a quorum for every
+ * slot suffices after the first timeout. After the second timeout the node serves the slots that
+ * have a quorum.
  */
 const EVERYBODY_WAIT_MS = 2_000;
 const QUORUM_WAIT_MS = 5_000;
 const POLL_MS = 10;
 
-/** What clients without TLS are told where it is required. */
+/** Responses to plaintext clients on ports that require TLS. */
 const PLAIN_REDIS = '-ERR this port speaks TLS: use rediss://, or --tls with redis-cli\r\n';
 const PLAIN_HTTP =
   'HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n' +
@@ -84,7 +85,7 @@ export class NodeProcess {
     return this.#rejoinDue.promise;
   }
 
-  /** Call this after close(). The next open() completes it. */
+  /** Starts the rejoin. Must be called after close(); the next open() completes the rejoin. */
   async beginRejoin(rejoin: Rejoin): Promise<void> {
     const disk = await openNodeDisk(this.#config.dataDirectory);
     const folder = nameSetAsideFolder(this.#host.clock.wallMs(), this.#hadData);
@@ -92,7 +93,8 @@ export class NodeProcess {
   }
 
   /**
-   * Checks the merge functions and ports first: if one cannot be used, nothing is written to disk.
+   * Opens the node. Checks the merge functions and ports first, so that nothing is written to disk
+   * if any of them is unusable.
    */
   async open(): Promise<void> {
     const { topology, dataDirectory } = this.#config;
@@ -145,7 +147,9 @@ export class NodeProcess {
     }
   }
 
-  /** The topology by which the node starts, unless its directory has a later one. */
+  /**
+   * Returns the node's initial topology, which applies unless its data directory has a later one.
+   */
   async #ownTopology(disk: Disk) {
     const { join, member, topology } = this.#config;
     const { topology: stated, clusterUuid }: JoinedCluster =
@@ -154,7 +158,10 @@ export class NodeProcess {
     return { placed: new PlacedTopology(stated), self: own.id, clusterUuid };
   }
 
-  /** Copies stand by what the cluster knows, not by what this node was started with. */
+  /**
+   * Warns if the configured location differs from the topology, because replicas are placed by the
+   * location in the topology.
+   */
   #warnOfPlace({ topology }: Node): void {
     const { isListed, member } = this.#config;
     const known = topology.members.find(({ name }) => name === member.name);
@@ -196,7 +203,7 @@ export class NodeProcess {
 
   async close(): Promise<void> {
     this.#stage = 'stopping';
-    // The timers of a node do not keep the process alive, so this one does until everything is
+    // The node's timers do not keep the process alive, so this timer does until everything is
     // closed.
     const awake = setInterval(() => undefined, 1_000);
     try {
@@ -268,7 +275,7 @@ export class NodeProcess {
   }
 }
 
-/** What the cluster has decided about its members and the list does not say. */
+/** Describes how the cluster's current members differ from the configured member list. */
 function differencesBetween(
   listed: readonly ClusterMember[],
   members: readonly ClusterMember[],
@@ -291,7 +298,10 @@ const LISTED_FIELDS = [
   'capacity' as const,
 ];
 
-/** All host names for HTTP requests: of this machine, of the members, and those in the settings. */
+/**
+ * Returns the host names accepted in HTTP requests: this machine's, the members' and the configured
+ * ones.
+ */
 function hostNames({ topology, httpNames }: NodeConfig): string[] {
   const members = topology.members.flatMap((member) => {
     const { name, host, clientAddress, httpAddress, peerAddress } = member;

@@ -14,7 +14,7 @@ async function temporaryDirectory(t: TestContext): Promise<string> {
   return directory;
 }
 
-/** A directory with the permissions that earlier releases left. */
+/** Creates a directory with the world-readable permissions of earlier releases. */
 async function readableDirectory(t: TestContext, names: readonly string[]): Promise<string> {
   const directory = await temporaryDirectory(t);
   await chmod(directory, 0o755);

@@ -1,6 +1,6 @@
 // Makes an existing data directory private to its owner. New files and directories are created
-// private (host/node-disk.ts); those of earlier releases, and directories that an operator has
-// created, usually are readable by every user of the machine.
+// private (host/node-disk.ts), but files of earlier releases and directories created by an operator
+// are usually world-readable.
 //
 // `--data` may name a directory that also serves other purposes, such as a home directory. So only
 // the files of the node are changed, and the directory only if it contains nothing else.
@@ -16,12 +16,14 @@ import { isNodeFile } from '../storage/open-engine.ts';
 import { isSetAsideFolder } from './set-aside.ts';
 
 const GROUP_AND_OTHERS = 0o077;
-/** Marks a directory that several users share, such as /tmp. */
+/** The sticky bit, which marks a directory that several users share, such as /tmp. */
 const STICKY = 0o1000;
 /** File systems create this entry in the root of a volume. */
 const VOLUME_ENTRY = 'lost+found';
 
-/** Never rejects: a file system that has no permissions must not keep a node from starting. */
+/**
+ * Never rejects, because a file system without permissions must not prevent a node from starting.
+ */
 export async function makePrivate(directory: string, log: Pick<Log, 'warn'>): Promise<void> {
   try {
     const entries = await readdir(directory);
@@ -39,7 +41,7 @@ function isOwnFile(name: string): boolean {
   return isNodeFile(name) || isSavedUsers || name.startsWith(LOCK_NAME_PREFIX);
 }
 
-/** Takes the permissions of group and others away, except from a directory that they share. */
+/** Removes the permissions of group and others, unless the path is a shared directory. */
 export async function restrictToOwner(path: string): Promise<void> {
   try {
     const status = await stat(path);

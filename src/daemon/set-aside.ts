@@ -10,7 +10,10 @@ import type { MoveFiles } from '../node/identity/rejoin.ts';
 import type { ClusterWarning } from '../node/store.ts';
 
 const PREFIX = 'set-aside-';
-/** Ends the name of a subdirectory without keys, users or functions, which needs no attention. */
+/**
+ * Name suffix of a subdirectory without keys, users or functions, which needs no operator
+ * attention.
+ */
 const EMPTY_SUFFIX = '-empty';
 
 export function nameSetAsideFolder(wallMs: number, hasData: boolean): string {
@@ -22,7 +25,10 @@ export function isSetAsideFolder(name: string): boolean {
   return name.startsWith(PREFIX);
 }
 
-/** The returned function rejects with DISK_FULL or IO_ERROR. */
+/**
+ * Returns a function that moves files into a subdirectory. That function rejects with DISK_FULL or
+ * IO_ERROR.
+ */
 export function fileMoverFor(directory: string): MoveFiles {
   return async (names, folder) => {
     const target = await openNodeDisk(join(directory, folder));
@@ -37,7 +43,10 @@ export function fileMoverFor(directory: string): MoveFiles {
   };
 }
 
-/** Resolves with a function that warns of each subdirectory with data, as long as it exists. */
+/**
+ * Returns a function that lists a warning for each set-aside subdirectory with data that still
+ * exists.
+ */
 export async function watchSetAside(
   directory: string,
   nodeName: string,

@@ -1,7 +1,7 @@
-// The store of a node that is still opening its data directory, because the Redis server starts
-// before the node. The server itself answers LOADING to commands about data and the ring. Other
-// commands (INFO) see an empty cluster until the node is open. It also refuses all requests about
-// data while the node is suspended (node/identity/).
+// The store that the Redis server uses while the node is still opening its data directory, because
+// the server starts first. The server itself replies LOADING to data and ring commands. Other
+// commands (INFO) see an empty cluster until the node is open. The store also rejects all data
+// requests while the node is suspended (node/identity/).
 
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
@@ -24,7 +24,7 @@ import {
 } from '../node/store.ts';
 import type { Topology } from '../topology/topology.ts';
 
-/** Admits everything, because every request is answered with LOADING. */
+/** A gate that admits everything, because every request gets a LOADING reply anyway. */
 const OPEN_GATE: Gate = {
   isFull: () => false,
   afterStop: undefined,
@@ -36,9 +36,9 @@ export class StartingStore implements Store {
   readonly #topology: Topology;
   readonly #self: MemberStatus;
   readonly #wallMs: () => number;
-  /** The node gets it when it is opened. */
+  /** The link to the servers, which is passed to the node when it opens. */
   readonly servers = new ServerLink();
-  /** Set when the node is open. */
+  /** The node, once it is open. */
   node: Node | undefined;
   readonly cluster: ClusterInfo = {
     route: (keyspace, slot) => this.#opened().cluster.route(keyspace, slot),

@@ -1,4 +1,4 @@
-// INCR and its family, and INCRBYFLOAT.
+// Implements INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT.
 
 import { integer64, isInteger64 } from '../base/integer64.ts';
 import type { Edited, ValueBefore } from './edited.ts';
@@ -9,7 +9,7 @@ const OVERFLOW = refused('ERR increment or decrement would overflow');
 const NOT_A_FLOAT = 'ERR value is not a valid float';
 const INFINITE = refused('ERR increment would produce NaN or Infinity');
 
-/** Words: the number to add. */
+/** Adds an integer to the value. The only argument is the increment. */
 export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefined): Edited {
   const added = integer64(by);
   if (added === undefined) return malformed(NOT_AN_INTEGER);
@@ -21,7 +21,7 @@ export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefi
   return { answer: sum, next: { length: value.length, make: () => value, effect: added } };
 }
 
-/** Words: the number to add. */
+/** Adds a floating-point number to the value. The only argument is the increment. */
 export function addFloat([by]: readonly Buffer[], before: ValueBefore | undefined): Edited {
   const added = longDouble(by?.toString('latin1') ?? '');
   if (added === undefined) return malformed(NOT_A_FLOAT);

@@ -1,4 +1,5 @@
-// BITFIELD: integers of 1 to 64 bits inside a string, at any offset in bits.
+// Implements BITFIELD, which reads and writes integers of 1 to 64 bits at any bit offset in a
+// string.
 
 import { INT64_MAX, integer64 } from '../base/integer64.ts';
 import type { EditAnswer, Edited, ValueBefore } from './edited.ts';
@@ -10,7 +11,7 @@ interface Operation {
   readonly kind: 'get' | 'set' | 'incrby';
   readonly isSigned: boolean;
   readonly bits: number;
-  /** In bits. */
+  /** Offset in bits. */
   readonly offset: number;
   /** The value to set or to add. */
   readonly operand: bigint;
@@ -28,12 +29,13 @@ const ERRORS = {
 } as const;
 
 /**
- * A request is applied to no value several times: to check its syntax, to tell whether it writes,
- * and to admit it. With thousands of operations that is worth remembering.
+ * Caches the result of applying a request to a missing key. That result is needed several times (to
+ * check the syntax, to find out whether the request writes, and for admission), and a request may
+ * have thousands of operations.
  */
 const resultsWithoutValue = new WeakMap<readonly Buffer[], Edited>();
 
-/** Words: the arguments of BITFIELD after the key. */
+/** Applies BITFIELD. `words` are the arguments after the key. */
 export function editBitField(words: readonly Buffer[], before: ValueBefore | undefined): Edited {
   if (before !== undefined) return applyOperations(words, before);
   const result = resultsWithoutValue.get(words) ?? applyOperations(words, undefined);
@@ -51,7 +53,10 @@ function applyOperations(words: readonly Buffer[], before: ValueBefore | undefin
     : { answer, next: { length: value.lengthFor(operations), make: () => value.make(operations) } };
 }
 
-/** A value and the bytes of it that operations have changed, so that it is copied only once. */
+/**
+ * A value with an overlay of the bytes that operations have changed, so that the value is copied
+ * only once.
+ */
 class ChangedBytes {
   readonly #old: Buffer;
   readonly #changed = new Map<number, number>();
@@ -68,7 +73,7 @@ class ChangedBytes {
     this.#changed.set(place, byte);
   }
 
-  /** The value reaches as far as the operations that write, even if they failed. */
+  /** Returns the new length. The value extends to cover all write operations, even failed ones. */
   lengthFor(operations: readonly Operation[]): number {
     const writes = operations.filter(({ kind }) => kind !== 'get');
     const ends = writes.map(({ offset, bits }) => Math.ceil((offset + bits) / 8));
@@ -122,7 +127,7 @@ function typeOf(word: Buffer): Pick<Operation, 'isSigned' | 'bits'> | undefined 
   return bits < 1n || bits > (isSigned ? 64n : 63n) ? undefined : { isSigned, bits: Number(bits) };
 }
 
-/** `#3` is the fourth integer of this width. */
+/** Parses a bit offset. `#3` means the fourth integer of this width. */
 function offsetOf(word: Buffer, bits: number): number | undefined {
   const isPlace = word[0] === 0x23;
   const given = integer64(isPlace ? word.subarray(1) : word);
@@ -141,7 +146,7 @@ function run(operation: Operation, value: ChangedBytes): EditAnswer {
   return operation.kind === 'set' ? old : next;
 }
 
-/** Undefined if the value overflows and the operation then fails. */
+/** Returns the new field value, or undefined if it overflows under OVERFLOW FAIL. */
 function nextOf(
   { kind, isSigned, bits, operand, overflow }: Operation,
   old: bigint,

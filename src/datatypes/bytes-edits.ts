@@ -1,4 +1,4 @@
-// APPEND, SETRANGE and SETBIT.
+// Implements APPEND, SETRANGE and SETBIT.
 
 import { integer64 } from '../base/integer64.ts';
 import type { EditAnswer, Edited, ValueBefore } from './edited.ts';
@@ -15,7 +15,7 @@ const OFFSET_REFUSED = malformed('ERR offset is out of range');
 const BIT_OFFSET_REFUSED = malformed('ERR bit offset is not an integer or out of range');
 const BIT_REFUSED = malformed('ERR bit is not an integer or out of range');
 
-/** Words: the bytes to append. */
+/** Applies APPEND. The only argument is the bytes to append. */
 export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
   const old = before?.value ?? EMPTY;
   const length = old.length + tail.length;
@@ -23,7 +23,7 @@ export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBef
   return { answer: length, next: { length, make: () => Buffer.concat([old, tail], length) } };
 }
 
-/** Words: an offset, and the bytes to write there. */
+/** Applies SETRANGE. The arguments are an offset and the bytes to write there. */
 export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
   const offset = integer64(at);
   if (offset === undefined) return malformed(NOT_AN_INTEGER);
@@ -36,7 +36,7 @@ export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueB
   return changed(old, length, length, (value) => bytes.copy(value, from));
 }
 
-/** Words: an offset in bits, and 0 or 1. */
+/** Applies SETBIT. The arguments are a bit offset and 0 or 1. */
 export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): Edited {
   const offset = bitOffset(at);
   if (offset === undefined) return BIT_OFFSET_REFUSED;
@@ -52,14 +52,17 @@ export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): Edit
   });
 }
 
-/** An offset in bits as Redis accepts it; undefined if it is none. */
+/** Parses a bit offset as Redis does. Returns undefined if it is invalid. */
 export function bitOffset(word: Buffer | undefined): number | undefined {
   const offset = integer64(word);
   const isIn = offset !== undefined && offset >= 0n && offset / 8n < STRING_BYTES_MAX;
   return isIn ? Number(offset) : undefined;
 }
 
-/** The value before, filled up with zeros to `length`, and then changed. */
+/**
+ * Returns a result whose new value is the old value, zero-padded to `length` and then modified by
+ * `change`.
+ */
 export function changed(
   old: Buffer,
   length: number,

@@ -18,7 +18,7 @@ const anyBefore = fc.option(
   { nil: undefined },
 );
 
-test('an edit leaves the value before alone, and makes one as long as it says', () => {
+test('an Edit does not mutate the previous value and reports the correct new length', () => {
   fc.assert(
     fc.property(anyEdit, anyBefore, (each, before) => {
       const copy = before && Buffer.from(before.value);
@@ -31,7 +31,7 @@ test('an edit leaves the value before alone, and makes one as long as it says', 
   );
 });
 
-test('an edit is refused before it is sent only if no value would allow it', () => {
+test('an Edit is rejected before sending only if it is invalid for every value', () => {
   fc.assert(
     fc.property(anyEdit, anyBefore, (each, before) => {
       const refusal = refusalOf(each);
@@ -41,13 +41,13 @@ test('an edit is refused before it is sent only if no value would allow it', () 
   );
 });
 
-test('a long value is not made before its size is allowed', () => {
+test('a long value is not allocated before its size has been checked', () => {
   const { next, answer } = edited(edit('set-range', '400000000', 'x'), undefined);
   assert.equal(answer, 400_000_001);
   assert.equal(typeof next === 'object' && next.length, 400_000_001);
 });
 
-/** The sums of redis-server 7.0.15 on x86-64. */
+/** Expected sums, taken from redis-server 7.0.15 on x86-64. */
 const SUMS: readonly (readonly [string, string, string | undefined])[] = [
   ['10.5', '0.1', '10.6'],
   ['3.0', '1.000000000000000005', '4.00000000000000001'],

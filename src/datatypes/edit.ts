@@ -1,10 +1,10 @@
-// An edit computes the value of a key from the one before: INCR, APPEND, SETBIT. The coordinator of
-// the write applies it while no other writer works on the key, so each edit counts once, and no
-// client has to try again because another was faster.
+// An `Edit` is a read-modify-write, which computes a key's new value from its previous value: INCR,
+// APPEND, SETBIT. The write's coordinator applies it under the key lock, so each operation takes
+// effect exactly once, and no client has to retry because of a concurrent writer.
 //
-// An edit is a name and some words, so that it can travel to the leader of the slot. It is a pure
-// function: the node that was asked applies it once more to the value before, which the outcome of
-// a write tells anyway, and has the answer for its client.
+// An `Edit` consists of a name and arguments, so that it can be sent to the slot leader. It is a
+// pure function: the node that received the client's command applies it again to the previous
+// value, which the write's outcome contains anyway, to compute the reply.
 
 import { addFloat, addInteger } from './add.ts';
 import { editBitField } from './bit-field.ts';
@@ -20,7 +20,10 @@ export interface Edit {
 
 export type EditFunction = (words: readonly Buffer[], before: ValueBefore | undefined) => Edited;
 
-/** The place in this list is the number of an edit between nodes. */
+/**
+ * The read-modify-write operations. The position in this list is an operation's number in the
+ * inter-node protocol.
+ */
 const FUNCTIONS = {
   add: addInteger,
   'add-float': addFloat,
@@ -39,7 +42,10 @@ export function edited({ name, words }: Edit, before: ValueBefore | undefined): 
   return FUNCTIONS[name](words, before);
 }
 
-/** The error of an edit whose words are wrong whatever the value is; undefined if they are not. */
+/**
+ * Returns the error reply if the arguments are invalid regardless of the value, otherwise
+ * undefined.
+ */
 export function refusalOf(edit: Edit): EditAnswer | undefined {
   const { answer, isMalformed } = edited(edit, undefined);
   return isMalformed ? answer : undefined;

@@ -1,23 +1,23 @@
-// The results that edits share.
+// Helpers that build the results of read-modify-write operations.
 
 import type { Effect } from '../causality/counter.ts';
 
-/** Redis refuses a longer string (proto-max-bulk-len). */
+/** Redis rejects a longer string (proto-max-bulk-len). */
 export const STRING_BYTES_MAX = 512 * 1024 * 1024;
 
 export const EMPTY = Buffer.alloc(0);
 
-/** Nothing is written. */
+/** Returns a result that replies without writing anything. */
 export function answered(answer: EditAnswer): Edited {
   return { answer, next: undefined };
 }
 
-/** The value before does not allow the edit. */
+/** Returns an error result for an operation that the previous value does not allow. */
 export function refused(text: string): Edited {
   return answered({ kind: 'error', text });
 }
 
-/** The words are wrong, whatever the value is. */
+/** Set if the arguments are invalid regardless of the value. */
 export function malformed(text: string): Edited {
   return { ...refused(text), isMalformed: true };
 }
@@ -25,20 +25,20 @@ export function malformed(text: string): Edited {
 export const NOT_AN_INTEGER = 'ERR value is not an integer or out of range';
 export const TOO_LONG = refused('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
 
-/** A short value. */
+/** Returns a result that writes the short string `text`. */
 export function valued(text: string, answer: EditAnswer): Edited {
   const value = Buffer.from(text, 'latin1');
   return { answer, next: { length: value.length, make: () => value } };
 }
 
-/** The value that an edit begins with. */
+/** The previous value, to which a read-modify-write is applied. */
 export interface ValueBefore {
   readonly value: Buffer;
-  /** Milliseconds since 1970; 0: never. */
+  /** Expiry time in milliseconds since 1970, or 0 for never. */
   readonly expiresAt: number;
 }
 
-/** What the client is told, in the terms of the Redis protocol. */
+/** The reply to the client, in Redis protocol types. */
 export type EditAnswer =
   | string
   | number
@@ -49,18 +49,24 @@ export type EditAnswer =
 
 export interface Edited {
   readonly answer: EditAnswer;
-  /** Undefined: nothing is written. */
+  /** The new value, or undefined if nothing is written. */
   readonly next: NextValue | 'deleted' | undefined;
-  /** The words are wrong, whatever the value is. */
+  /** Returns an error result for arguments that are invalid regardless of the value. */
   readonly isMalformed?: true;
 }
 
 export interface NextValue {
   readonly length: number;
-  /** Only the coordinator of the write calls this. */
+  /** Builds the new value. Only the coordinator of the write calls this function. */
   readonly make: () => Buffer;
-  /** Undefined: as before, or as the keyspace says if there was no value. */
+  /**
+   * The new expiry. If undefined, the previous expiry is kept, or the keyspace default applies if
+   * there was no value.
+   */
   readonly expiresAt?: number;
-  /** What it does to the value before, if it does not replace it: see causality/counter.ts. */
+  /**
+   * The effect on the previous value, if the operation does not replace it (see
+   * causality/counter.ts).
+   */
   readonly effect?: Effect;
 }

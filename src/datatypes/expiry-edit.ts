@@ -1,4 +1,4 @@
-// EXPIRE with conditions, and PERSIST: whether the expiry changes depends on the one before.
+// Implements PERSIST and EXPIRE with conditions, where the change depends on the previous expiry.
 
 import { integer64 } from '../base/integer64.ts';
 import type { Edited, ValueBefore } from './edited.ts';
@@ -7,8 +7,9 @@ import { answered } from './edited.ts';
 const NEVER = 0;
 
 /**
- * Words: the moment in milliseconds since 1970 (0: never), then any of `nx`, `xx`, `gt` and `lt`,
- * and `past` if that moment has come, which deletes the key. Answers 1 if the expiry was changed.
+ * Changes the expiry. The arguments are the time in milliseconds since 1970 (0 for never), then any
+ * of `nx`, `xx`, `gt` and `lt`, and `past` if that time has already passed, which deletes the key.
+ * Replies 1 if the expiry was changed.
  */
 export function changeExpiry(
   [at, ...conditions]: readonly Buffer[],

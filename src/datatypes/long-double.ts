@@ -1,6 +1,6 @@
-// Numbers with 64 significant bits, as INCRBYFLOAT computes with them in Redis (`long double` of
-// x86). With the 53 bits of JavaScript, 3.0 plus 1.000000000000000005 would answer another text
-// than Redis. A number is mantissa × 2^exponent, both exact integers.
+// Floating-point numbers with 64 significant bits, as Redis uses for INCRBYFLOAT (the x86 `long
+// double`). With the 53 bits of JavaScript, 3.0 plus 1.000000000000000005 would give a different
+// reply than Redis. A number is mantissa × 2^exponent, where both are exact integers.
 
 export interface Finite {
   readonly mantissa: bigint;
@@ -10,11 +10,11 @@ export interface Finite {
 export type LongDouble = Finite | 'infinite';
 
 const SIGNIFICANT_BITS = 64;
-/** The greatest number is just below 2^16384, and 10^-4950 is about the least. */
+/** The largest number is just below 2^16384, and the smallest is about 10^-4950. */
 const BITS_MAX = 16_384;
 const DECIMAL_EXPONENT_MAX = 4_932;
 const DECIMAL_EXPONENT_MIN = -4_950;
-/** Redis refuses longer text. */
+/** Redis rejects longer input. */
 const TEXT_MAX = 5 * 1024;
 const FRACTION_DIGITS = 17;
 
@@ -23,7 +23,10 @@ const DECIMAL = /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i;
 const HEXADECIMAL = /^([+-]?)0x([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const INFINITE = /^[+-]?inf(inity)?$/i;
 
-/** Reads the text as the C function `strtold` does; undefined if Redis takes it for no number. */
+/**
+ * Parses the text as the C function `strtold` does. Returns undefined if Redis would not accept it
+ * as a number.
+ */
 export function longDouble(text: string): LongDouble | undefined {
   if (text.length >= TEXT_MAX) return undefined;
   if (INFINITE.test(text)) return 'infinite';
@@ -42,7 +45,7 @@ export function longDouble(text: string): LongDouble | undefined {
   if (magnitude > DECIMAL_EXPONENT_MAX || magnitude < DECIMAL_EXPONENT_MIN) return undefined;
   if (exponent >= 0) return finite(rounded(mantissa * 10n ** BigInt(exponent), 0));
   const divisor = 10n ** BigInt(-exponent);
-  // Enough bits for the quotient, and one that says whether anything is left over.
+  // Keep enough bits for the quotient, plus a sticky bit that records a non-zero remainder.
   const shift = Math.max(0, bitsOf(divisor) - bitsOf(digits) + SIGNIFICANT_BITS + 2);
   const scaled = mantissa << BigInt(shift);
   const quotient = scaled / divisor;
@@ -69,7 +72,10 @@ function shifted(value: Finite, exponent: number): bigint {
   return value.mantissa << BigInt(value.exponent - exponent);
 }
 
-/** With at most 17 digits after the point, and without needless zeros: the text `%.17Lf` of C. */
+/**
+ * Formats a number like `%.17Lf` in C: at most 17 digits after the point, but without trailing
+ * zeros.
+ */
 export function longDoubleText({ mantissa, exponent }: Finite): string {
   const scaled = mantissa * 10n ** BigInt(FRACTION_DIGITS);
   const units = exponent >= 0 ? scaled << BigInt(exponent) : dividedByPower(scaled, -exponent);
@@ -86,7 +92,7 @@ function rounded(mantissa: bigint, exponent: number): Finite {
   return { mantissa: dividedByPower(mantissa, excess), exponent: exponent + excess };
 }
 
-/** The nearest integer to value ÷ 2^power, the even one if two are. */
+/** Returns value ÷ 2^power rounded to the nearest integer, with ties to even. */
 function dividedByPower(value: bigint, power: number): bigint {
   const isNegative = value < 0n;
   const magnitude = isNegative ? -value : value;

@@ -12,7 +12,7 @@ async function connected() {
   return { server, client, accepted, socket: withCheapReads(accepted) };
 }
 
-/** Resolves as soon as so many bytes have arrived, with all chunks. */
+/** Resolves with all chunks as soon as `bytes` bytes have arrived. */
 function received(socket: Socket, bytes: number): Promise<Buffer[]> {
   const chunks: Buffer[] = [];
   return new Promise((resolve) => {
@@ -23,7 +23,7 @@ function received(socket: Socket, bytes: number): Promise<Buffer[]> {
   });
 }
 
-test('a chunk stays as it is when the next ones arrive', async () => {
+test('a chunk is not overwritten by later chunks', async () => {
   const { server, client, accepted, socket } = await connected();
   notEqual(socket, accepted);
   equal(socket.remotePort, client.localPort);
@@ -40,7 +40,7 @@ test('a chunk stays as it is when the next ones arrive', async () => {
   await once(server, 'close');
 });
 
-test('nothing arrives during a pause, and all of it afterwards', async () => {
+test('nothing is read during a pause, and everything afterwards', async () => {
   const { server, client, socket } = await connected();
   const all = received(socket, 4);
   socket.pause();
@@ -55,7 +55,7 @@ test('nothing arrives during a pause, and all of it afterwards', async () => {
   await once(server, 'close');
 });
 
-test('who has ended its side still gets an answer, and then the server can close', async () => {
+test('a half-closed client still gets a response, and then the server can close', async () => {
   const { server, client, socket } = await connected();
   socket.on('data', () => undefined);
   client.end('bye');
@@ -67,7 +67,7 @@ test('who has ended its side still gets an answer, and then the server can close
   await once(server, 'close');
 });
 
-test('what is written at once overtakes nothing, however late the other side reads', async () => {
+test('direct writes never overtake buffered writes, however late the peer reads', async () => {
   const { server, client, socket } = await connected();
   const parts = Array.from({ length: 200 }, (_, i) => Buffer.alloc(100_003, i));
   const taken: number[] = [];

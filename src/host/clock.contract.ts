@@ -1,4 +1,4 @@
-// The contract of Clock, as tests; disk.contract.ts says how they are registered.
+// Contract tests for Clock; disk.contract.ts describes how they are registered.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -12,9 +12,7 @@ export function clockContract(kind: string, withClock: WithClock): void {
   }
 }
 
-/**
- * Starts a timer for each of these durations, and returns them in the order in which they fired.
- */
+/** Starts a timer for each duration, and returns the durations in the order in which they fired. */
 async function orderOf(clock: Clock, delaysMs: readonly number[]): Promise<number[]> {
   const fired: number[] = [];
   const timers = delaysMs.map(
@@ -45,7 +43,7 @@ const promises: Record<string, (clock: Clock) => Promise<void>> = {
   },
 
   'timers fire in the order of their times': async (clock) => {
-    // When the machine slept, late timers may fire in any order, so only the best of several
+    // After a stall of the machine, overdue timers may fire in any order, so the best of several
     // attempts counts.
     let fired: number[] = [];
     for (let tries = 0; tries < 10 && String(fired) !== '5,20,40'; tries++) {

@@ -1,6 +1,6 @@
-// The contract of Disk, as tests. Each implementation registers them with a function that runs a
-// test body on an empty disk: in the real file system, or in a simulated world that must be
-// advanced while the body waits.
+// Contract tests for Disk. Each implementation registers them with a function that runs a test body
+// on an empty disk: in the real file system, or in a simulated world that must be advanced while
+// the body waits.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -159,7 +159,8 @@ const spacePromises: Record<string, (disk: Disk) => Promise<void>> = {
     const file = await disk.create('a');
     const first = await disk.space();
     ok(first.totalBytes >= first.freeBytes && first.freeBytes > 0, 'a disk with some space');
-    // Other processes may free space on the same disk at the same time, but not in each attempt.
+    // Other processes may free space on the same disk at the same time, but not during every
+    // attempt.
     let freeBytes = [first.freeBytes];
     while (freeBytes.length < 5 && Math.min(...freeBytes) === first.freeBytes) {
       await file.append(Buffer.alloc(LARGE_BYTES, 1));

@@ -18,7 +18,7 @@ function readAll(chunks: readonly Buffer[]): Buffer[] {
   return frames;
 }
 
-test('frames survive any cutting of the stream', () => {
+test('frames survive any chunking of the stream', () => {
   const payloads = fc.array(fc.uint8Array({ maxLength: 3000 }), { maxLength: 20 });
   const chunkSizes = fc.array(fc.integer({ min: 1, max: 4000 }), { minLength: 1, maxLength: 50 });
   fc.assert(
@@ -36,13 +36,13 @@ test('frames survive any cutting of the stream', () => {
   );
 });
 
-test('byte by byte works too', () => {
+test('frames can be read byte by byte', () => {
   const stream = Buffer.concat([frameOf(Buffer.from('one')), frameOf(Buffer.alloc(0))]);
   const bytes = Array.from(stream, (byte) => Buffer.from([byte]));
   deepEqual(readAll(bytes).map(String), ['one', '']);
 });
 
-test('no flipped bit passes for a frame', () => {
+test('a frame with a flipped bit is never accepted', () => {
   const frame = frameOf(Buffer.from('a payload'));
   for (let bit = 0; bit < frame.length * 8; bit++) {
     const bad = Buffer.from(frame);
@@ -77,7 +77,7 @@ test('a mutated stream gives frames that were sent, or BAD_BYTES', () => {
   fc.assert(property, casesOf(2_000));
 });
 
-test('a mutated preamble is one, or refused', () => {
+test('a mutated preamble is parsed or rejected', () => {
   const samples = ['10.0.0.1:9001', '[::1]:1'].map((text) =>
     preambleOf(text as Address).subarray(8),
   );
@@ -87,7 +87,7 @@ test('a mutated preamble is one, or refused', () => {
   fc.assert(property, casesOf(2_000));
 });
 
-test('a frame too long is refused by its header, and never sent', () => {
+test('an oversized frame is rejected by its header, and never sent', () => {
   const header = Buffer.alloc(8);
   header.writeUInt32BE(FRAME_BYTES_MAX + 1);
   throws(
@@ -97,7 +97,7 @@ test('a frame too long is refused by its header, and never sent', () => {
   throws(() => new FrameWriter().write(Buffer.alloc(FRAME_BYTES_MAX + 1)), /too long/);
 });
 
-test('a preamble names its sender; anything else is refused', () => {
+test('a preamble names its sender; anything else is rejected', () => {
   const payload = preambleOf('10.0.0.1:9001' as Address).subarray(8);
   deepEqual(readPreamble(payload), { sender: '10.0.0.1:9001', knowsSecret: false });
   const otherFormat = Buffer.from(payload);
@@ -107,7 +107,7 @@ test('a preamble names its sender; anything else is refused', () => {
   for (const bytes of cases) throws(() => readPreamble(bytes));
 });
 
-test('who knows a secret says so in a way that releases without secrets read past', () => {
+test('the secret flag is encoded so that releases without secrets ignore it', () => {
   for (const host of ['10.0.0.1', 'a'.repeat(200)]) {
     const sender = `${host}:9001` as Address;
     const payload = preambleOf(sender, true).subarray(8);
@@ -118,7 +118,7 @@ test('who knows a secret says so in a way that releases without secrets read pas
   }
 });
 
-test('a writer never fills a buffer that the socket still reads', () => {
+test('a writer never reuses a buffer that the socket is still reading', () => {
   const writer = new FrameWriter(64);
   const frame = (text: string) => Buffer.from(text.repeat(50));
   const sent: { readonly view: Buffer; readonly copy: Buffer }[] = [];

@@ -4,7 +4,7 @@
 //
 // The writer collects frames in one contiguous buffer, because one write of many frames costs a
 // fifth of many writes (bench: 100-byte frames). The reader passes on views of the chunks that the
-// socket delivers; only a frame that spans several chunks is copied into a buffer of its own.
+// socket delivers; only a frame that spans several chunks is copied into its own buffer.
 
 import { assert } from '../base/assert.ts';
 import { ByteReader, ByteWriter, badBytes, storeVarint, VARINT_BYTES_MAX } from '../base/bytes.ts';
@@ -15,8 +15,8 @@ import { FRAME_BYTES_MAX } from './host.ts';
 
 const HEADER_BYTES = 8;
 /**
- * The frames of one turn of the event loop usually fit into the first capacity. A buffer that grew
- * beyond the second is not kept.
+ * The frames of one event-loop tick usually fit into FIRST_CAPACITY. A buffer that grew beyond
+ * KEPT_CAPACITY is not reused.
  */
 const FIRST_CAPACITY = 64 * 1024;
 const KEPT_CAPACITY = 1024 * 1024;
@@ -24,7 +24,9 @@ const KEPT_CAPACITY = 1024 * 1024;
 export class FrameWriter {
   #buffer: Buffer;
   #length = 0;
-  /** The buffer that the socket still reads, until written(); then one to continue with. */
+  /**
+   * The second buffer. The socket reads from it until written() is called; then it can be reused.
+   */
   #other: Buffer | undefined;
   #isOtherFree = false;
 
@@ -47,7 +49,7 @@ export class FrameWriter {
     this.#length = end;
   }
 
-  /** The bytes written since the last clear(), as a view that the next write overwrites. */
+  /** Returns the bytes written since the last clear(), as a view that the next write overwrites. */
   view(): Buffer {
     return this.#buffer.subarray(0, this.#length);
   }
@@ -58,8 +60,8 @@ export class FrameWriter {
   }
 
   /**
-   * Continues with another buffer. Use it when the socket still reads the present one, which view()
-   * returned. Call written() when it has read that.
+   * Switches to another buffer. Use it while the socket is still reading the buffer that view()
+   * returned, and call written() when it has finished.
    */
   startAfresh(): void {
     const { buffer, other } = { buffer: this.#buffer, other: this.#other };
@@ -70,7 +72,7 @@ export class FrameWriter {
     this.#length = 0;
   }
 
-  /** The socket reads none of the buffers any more. */
+  /** Records that the socket has finished reading all buffers. */
   written(): void {
     this.#isOtherFree = true;
   }
@@ -82,7 +84,7 @@ export class FrameWriter {
   }
 }
 
-/** `payload` as one frame, in memory of its own. */
+/** Encodes `payload` as one frame in a new buffer. */
 export function frameOf(payload: Uint8Array): Buffer {
   const writer = new FrameWriter(HEADER_BYTES + payload.length);
   writer.write(payload);
@@ -92,13 +94,13 @@ export function frameOf(payload: Uint8Array): Buffer {
 export class FrameReader {
   readonly #onFrame: (frame: Buffer) => void;
   /**
-   * Longest permitted length of the next frame. A peer that has not identified itself gets little
-   * memory, so the owner raises the limit when it has.
+   * Maximum length of the next frame. A peer that has not identified itself gets little memory, so
+   * the owner raises the limit once it has.
    */
   bytesMax: number;
   /**
-   * The beginning of an incomplete frame; `#heldLength` bytes of it are used, always fewer than the
-   * frame has.
+   * The start of an incomplete frame. `#heldLength` bytes are in use, always fewer than the frame
+   * has.
    */
   #held = Buffer.alloc(0);
   #heldLength = 0;
@@ -181,11 +183,13 @@ const FORMAT = 1;
 /** Longest payload of a preamble: a host name has at most 255 bytes. */
 export const PREAMBLE_BYTES_MAX = 300;
 
-/** What a node says of itself before anything else. */
+/** The first information that a node sends about itself on a connection. */
 export interface Preamble {
-  /** The address on which it listens. */
+  /** The address on which the sender listens. */
   readonly sender: Address;
-  /** Whether it knows a cluster secret, and so takes part in the proof of peer-greeting.ts. */
+  /**
+   * Whether the sender has a cluster secret, and so takes part in the proof of peer-greeting.ts.
+   */
   readonly knowsSecret: boolean;
 }
 
@@ -194,13 +198,13 @@ export interface Preamble {
  *
  *   "KVRM" | u16 format | text: the address on which the sender listens
  *
- * The connecting node sends it first, and the accepting one answers with its own. Without a secret
- * neither waits for the other before it sends more, so a connection costs no extra round trip. An
- * unknown service or a node of another format is recognized by its first frame, and the connection
- * is closed. Every future format keeps this frame as it is.
+ * The connecting node sends the preamble first, and the accepting node responds with its own.
+ * Without a secret neither waits for the other before it sends more, so a connection costs no extra
+ * round trip. An unknown service or a node of another format is recognized by its first frame, and
+ * the connection is closed. Every future format keeps this frame unchanged.
  *
- * A node that knows a secret says so by a needless last byte of the length of the text (`8e 00` is
- * 14 as well as `0e`), which every release reads past.
+ * A node that has a secret signals this with a redundant last byte in the varint length of the text
+ * (`8e 00` and `0e` both mean 14), which every release ignores.
  *
  * Returns the whole frame.
  */
@@ -217,7 +221,9 @@ export function preambleOf(sender: Address, knowsSecret = false): Buffer {
   return frameOf(writer.view());
 }
 
-/** Throws BAD_BYTES or BAD_OPTION if this is no preamble of this format. */
+/**
+ * Parses a preamble. Throws BAD_BYTES or BAD_OPTION if the frame is not a preamble of this format.
+ */
 export function readPreamble(frame: Buffer): Preamble {
   const reader = new ByteReader(frame);
   if (!reader.raw(MAGIC.length).equals(MAGIC)) throw badBytes('no Kvorum node speaks here');

@@ -16,19 +16,25 @@ import { runInNewContext } from 'node:vm';
 
 const MIB = 1024 * 1024;
 
-/** A check takes 5 µs, a small fraction of the work for so many bytes. */
+/**
+ * Traffic between two heap checks. A check takes 5 µs, a small fraction of the work for this many
+ * bytes.
+ */
 const CHECK_BYTES = 256 * 1024;
-/** For garbage that no socket or file accounts for. */
+/** Interval of the timer that catches garbage that no socket or file traffic accounts for. */
 const CHECK_MS = 100;
 
-/** Half of the young generation. More makes requests no faster. */
+/** Size of a semi-space, which is half of the young generation. More makes requests no faster. */
 const SEMI_SPACE_BYTES = 8 * MIB;
 /**
  * V8 starts incremental marking when buffers have grown by this amount since the last full
  * collection.
  */
 const MARKING_TRIGGER_BYTES = 64 * MIB;
-/** Marking takes about 25 ms of processor time, and large values can fill the allowance faster. */
+/**
+ * Minimum interval between markings. One takes about 25 ms of CPU time, and large values can fill
+ * the allowance faster.
+ */
 const MARKING_INTERVAL_MS = 150;
 /**
  * Marking runs on other threads, which a busy machine may starve. At this multiple of the allowance
@@ -53,11 +59,13 @@ const JOB_THREAD: Policy = { youngBytes: 4 * MIB, oldBytes: 8 * MIB, servesReque
 let governor: HeapGovernor | undefined;
 let uncheckedBytes = 0;
 
-/** Call this once on the main thread of a node, before it starts other threads. */
+/** Starts the governor. Call it once on the main thread of a node, before other threads start. */
 export function governMainHeap(): void {
-  // The heap is small, and V8 would leave it so little room that it marked ten times a second.
+  // The heap is small, so by default V8 would leave so little headroom that it marked ten times a
+  // second.
   setFlagsFromString('--heap-growing-percent=300');
-  // For threads that start later: their young generation cannot grow while this one must not.
+  // This is for threads that start later, whose young generation cannot grow while this thread's is
+  // capped.
   setFlagsFromString('--min-semi-space-size=4');
   // Buffers are freed by the collection itself, so that their size is exact after it.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping');
@@ -65,14 +73,14 @@ export function governMainHeap(): void {
   governor ??= new HeapGovernor(MAIN_THREAD);
 }
 
-/** Call this once on the thread of background jobs. It has no effect without governMainHeap(). */
+/** Starts the governor on the background job thread. It has no effect without governMainHeap(). */
 export function governJobHeap(): void {
   if ('gc' in globalThis) governor ??= new HeapGovernor(JOB_THREAD);
 }
 
 /**
  * Reports bytes that pass through a socket or a file, which is where buffers come from. A timer
- * would not do, because one iteration of the event loop can allocate a hundred megabytes.
+ * would not be enough, because one event-loop tick can allocate a hundred megabytes.
  */
 export function noteTraffic(bytes: number): void {
   uncheckedBytes += bytes;
@@ -84,7 +92,8 @@ export function noteTraffic(bytes: number): void {
 class HeapGovernor {
   readonly #policy: Policy;
   readonly #collect = runInNewContext('gc') as Collect;
-  // V8 also collects by itself, so these are the lowest sizes that were seen since a collection.
+  // V8 also collects on its own, so the two fields below are the lowest sizes seen since a
+  // collection.
   /** Bytes of buffers that survived the last collection. */
   #survivingBytes = Number.POSITIVE_INFINITY;
   /** Bytes of buffers and old objects that survived the last full collection. */
@@ -120,7 +129,7 @@ class HeapGovernor {
   }
 
   #limitYoungGeneration(semiSpaceBytes: number): void {
-    // The size is a power of two, less the headers of its pages.
+    // The reported size is a power of two minus the page headers.
     const mayGrow = semiSpaceBytes < 0.75 * SEMI_SPACE_BYTES;
     if (mayGrow === this.#mayYoungGrow) return;
     this.#mayYoungGrow = mayGrow;
@@ -133,8 +142,9 @@ class HeapGovernor {
   }
 
   /**
-   * Node.js has no call that starts incremental marking, and gc() would stop all requests for the
-   * whole of it. A large buffer starts it; its pages are never touched, so they take no memory.
+   * Starts incremental marking by allocating a large buffer, whose pages are never touched and so
+   * take no memory. Node.js has no API for this, and gc() would stop all requests for the whole
+   * collection.
    */
   #startMarking(): void {
     const nowMs = performance.now();

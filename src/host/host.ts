@@ -1,8 +1,8 @@
-// The interfaces to the machine. Everything that a node needs of it (time, disk, network, random
+// The interfaces to the machine. Everything that a node needs from it (time, disk, network, random
 // numbers, a log, background threads) goes through them; LevelDB's Env is the model. The real
 // implementations are in this folder. The simulator has its own, and so runs the same nodes on
-// virtual time, decided by one seed. Code outside host/ and the servers must not use Date,
-// Math.random, timers, node:fs or node:net; the tidy test checks it.
+// virtual time, determined by one seed. Code outside host/ and the servers must not use Date,
+// Math.random, timers, node:fs or node:net; the tidy test checks this.
 
 import type { Address } from '../base/ids.ts';
 
@@ -14,35 +14,39 @@ export interface Host {
   readonly log: Log;
   readonly jobs: Jobs;
   /**
-   * Runs modules of users on a separate thread without access to the disk: they may loop forever or
+   * Runs user modules on a separate thread without disk access, because they may loop forever or
    * run out of memory.
    */
   readonly guests: Jobs;
 }
 
 export interface Clock {
-  /** Milliseconds since an arbitrary start, with fractions. It never goes back: for durations. */
+  /**
+   * Returns fractional milliseconds since an arbitrary start. It never decreases; use it for
+   * durations.
+   */
   monotonicMs(): number;
   /**
-   * Whole milliseconds since 1970, according to the machine. It may jump: for expiry and versions.
+   * Returns the machine's Unix time in whole milliseconds. It may jump; use it for expiry and
+   * versions.
    */
   wallMs(): number;
   /**
-   * Milliseconds for which the event loop of this thread has worked and not waited, since an
-   * arbitrary start. Over a period it says how much of its time the node uses.
+   * Returns the milliseconds that this thread's event loop has been busy, since an arbitrary start.
+   * The difference over a period gives the node's utilization.
    */
   busyMs(): number;
-  /** Calls `run` once, after at least `ms` milliseconds, and never within this call. */
+  /** Calls `run` once, after at least `ms` milliseconds, and never synchronously. */
   after(ms: number, run: () => void): Timer;
   /**
    * Like `after`, for periodic work that needs no exact time: `run` is called after half to one and
-   * a half times `ms`. So all such work of a process can wake it up together. An idle node spends
-   * more on waking up than on the work.
+   * a half times `ms`. This lets all such work of a process share wake-ups, which cost an idle node
+   * more than the work itself.
    */
   about(ms: number, run: () => void): Timer;
   /**
-   * Calls `run` once at the end of this turn of the event loop, when all input that arrived with it
-   * has been handled, and never within this call. For work that is cheaper in batches.
+   * Calls `run` once at the end of the current event-loop tick, when all input of the tick has been
+   * handled, and never synchronously. Use it for work that is cheaper in batches.
    */
   atTurnEnd(run: () => void): void;
 }
@@ -62,13 +66,13 @@ export interface Disk {
   create(name: string): Promise<DiskFile>;
   /** Opens a file for reading and writing; rejects with IO_ERROR if it does not exist. */
   open(name: string): Promise<DiskFile>;
-  /** Names of all files, sorted. */
+  /** Returns the names of all files, sorted. */
   list(): Promise<string[]>;
-  /** Replaces `to` if it exists. */
+  /** Renames a file, replacing `to` if it exists. */
   rename(from: string, to: string): Promise<void>;
   remove(name: string): Promise<void>;
   syncDirectory(): Promise<void>;
-  /** Space of the file system of the directory. */
+  /** Returns the free and total space of the directory's file system. */
   space(): Promise<DiskSpace>;
   /**
    * Locks the directory until `release()` or the end of this process. Rejects with DIRECTORY_LOCKED
@@ -90,7 +94,7 @@ export interface DiskLock {
 
 export interface DiskFile {
   readonly name: string;
-  /** Size in bytes, including appended bytes that are not synced yet. */
+  /** Returns the size in bytes, including appended bytes that are not synced yet. */
   size(): number;
   /** Appends the bytes. The buffer must not change until the promise settles. */
   append(bytes: Buffer): Promise<void>;
@@ -98,8 +102,8 @@ export interface DiskFile {
   read(offset: number, length: number): Promise<Buffer>;
   /**
    * Reads synchronously into `into` if the bytes are probably in memory. Returns the number of
-   * bytes read, which is less than asked only at the end of the file; undefined if the disk may be
-   * needed: use read(). Throws the errors with which read() rejects.
+   * bytes read, which is less than requested only at the end of the file, or undefined if the disk
+   * may be needed: use read() then. Throws the errors with which read() rejects.
    */
   readNow(into: Buffer, offset: number): number | undefined;
   /**
@@ -132,15 +136,21 @@ export interface Network {
 }
 
 export interface Receiver {
-  /** `frame` is a view that is valid only during the call: copy what you keep. */
+  /**
+   * Called for each frame. `frame` is a view that is valid only during the call: copy what you
+   * keep.
+   */
   onFrame(frame: Buffer, from: Sender): void;
-  /** The connection to `peer` broke or could not be opened: frames sent there may be lost. */
+  /**
+   * Called when the connection to `peer` broke or could not be opened. Frames sent there may be
+   * lost.
+   */
   onLost(peer: Address): void;
 }
 
 /** The other end of a connection, for log lines. */
 export interface Sender {
-  /** The address that the sender says other nodes can connect to. */
+  /** The address at which the sender claims to accept connections. */
   readonly address: Address;
   /** IP address from which the connection came. */
   readonly machine: string;
@@ -150,43 +160,45 @@ export interface Endpoint {
   /** The address that other nodes connect to. Port 0 is replaced by the assigned port. */
   readonly address: Address;
   /**
-   * Copies `frame` before it returns. Each call costs a system call, so put many messages into one
-   * frame.
+   * Sends a frame, copying it before returning. Each call costs a system call, so put many messages
+   * into one frame.
    */
   send(to: Address, frame: Uint8Array, lane?: Lane): void;
   /**
-   * Called repeatedly while `peer` does not answer on `lane`. Closes the connection if it has been
-   * open for `forMs` milliseconds, and drops the frames on it; the next frame opens a new one and
-   * resolves the peer's name again. Also closes connections from this peer on which nothing has
-   * arrived for a minute. Does not call onLost. Returns whether the connection was closed.
+   * Called repeatedly while `peer` does not respond on `lane`. Closes the connection if it has been
+   * open for `forMs` milliseconds, and drops the frames on it; the next frame opens a new
+   * connection and resolves the peer's name again. Also closes connections from this peer on which
+   * nothing has arrived for a minute. Does not call onLost. Returns whether the connection was
+   * closed.
    */
   reconnect(peer: Address, lane: Lane, forMs: number): boolean;
   close(): Promise<void>;
 }
 
 /**
- * Each lane has a connection of its own, so its frames do not wait for those of the other. The
+ * Each lane has its own connection, so its frames do not wait for those of the other lane. The
  * default is `data`.
  */
 export type Lane = 'data' | 'gossip';
 
-/** Longest frame in bytes. Sending a longer one is a bug. */
+/** Maximum frame size in bytes. Sending a larger frame is a bug. */
 export const FRAME_BYTES_MAX = 24 * 1024 * 1024;
 
 export interface Random {
-  /** Uniformly distributed in 0 <= x < 2^32. */
+  /** Returns a uniformly distributed integer with 0 <= x < 2^32. */
   u32(): number;
   bytes(count: number): Buffer;
 }
 
 /**
- * Callers need not limit repeated lines: the log counts them instead of writing them (node-log.ts).
+ * The node's log. Callers need not limit repeated lines, because the log counts repeats instead of
+ * writing them (node-log.ts).
  */
 export interface Log {
   error(event: string, fields?: LogFields): void;
   warn(event: string, fields?: LogFields): void;
   info(event: string, fields?: LogFields): void;
-  /** For troubleshooting; written only at the log level `debug`. */
+  /** Logs a line for troubleshooting, which is written only at the log level `debug`. */
   debug(event: string, fields?: LogFields): void;
 }
 
@@ -200,7 +212,7 @@ export type LogFields = Readonly<Record<string, string | number | boolean | unde
 
 /**
  * Runs long computations on other threads, so that requests do not wait. A job uses only the data
- * directory of the node. Orders and results are plain data and are copied (structuredClone; a
+ * directory of the node. Job requests and results are plain data and are copied (structuredClone; a
  * Buffer arrives as a Uint8Array). Only a SharedArrayBuffer is shared, and neither side may change
  * it before the job is done.
  */
@@ -210,7 +222,9 @@ export interface Jobs {
    * names concurrently.
    */
   start(name: string, order: unknown): Job;
-  /** Does not wait for running jobs: they reject with CLOSED and may leave files behind. */
+  /**
+   * Closes without waiting for running jobs, which reject with CLOSED and may leave files behind.
+   */
   close(): Promise<void>;
 }
 
@@ -221,7 +235,7 @@ export interface Job {
    */
   readonly done: Promise<unknown>;
   /**
-   * Limits the job to this many bytes per second from now on. Infinity at first; 0 pauses the job.
+   * Limits the job to this many bytes per second. The initial limit is Infinity; 0 pauses the job.
    */
   setPace(bytesPerSecond: number): void;
   /** Asks the body to clean up and return; the body decides how `done` settles. Idempotent. */
@@ -238,8 +252,11 @@ export interface Job {
 export type JobBody = (disk: Disk, order: unknown, pace: JobPace) => Promise<unknown>;
 
 export interface JobPace {
-  /** Resolves when the pace allows the next bytes. Await it after every few hundred KiB. */
+  /** Resolves when the rate limit allows the next bytes. Await it after every few hundred KiB. */
   spend(bytes: number): Promise<void>;
-  /** Check it after each spend(), which resolves at once if the job is cancelled. */
+  /**
+   * Whether the job is cancelled. Check it after each spend(), which resolves immediately in that
+   * case.
+   */
   readonly isCancelled: boolean;
 }

@@ -1,6 +1,6 @@
 // Limits a job to a number of bytes per second, which may change while it runs. The bytes spent
 // become a debt that is paid off over time, and spend() waits until it is paid. The time that a
-// step took itself counts, but nothing is left over for the next one. So the limit holds over any
+// step itself took counts, but no credit carries over to the next step. So the limit holds over any
 // period longer than two steps, and a job that is slower than its limit never sleeps.
 
 import type { Clock, JobPace, Timer } from './host.ts';
@@ -53,8 +53,8 @@ export class JobPacer implements JobPace {
   }
 
   /**
-   * Sleeps for `ms` milliseconds. It is infinite while the job is paused: then only a new pace or a
-   * cancellation ends the sleep.
+   * Sleeps for `ms` milliseconds. `ms` is infinite while the job is paused; then only a new pace or
+   * a cancellation ends the sleep.
    */
   #sleepFor(ms: number): Promise<void> {
     return new Promise((resolve) => {

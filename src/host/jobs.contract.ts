@@ -1,4 +1,4 @@
-// The contract of Jobs, as tests; disk.contract.ts says how they are registered. The job is
+// Contract tests for Jobs; disk.contract.ts describes how they are registered. The job is
 // test-job.ts, under the names "test" and "other".
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
@@ -77,7 +77,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
   },
 
   'the pace holds': async ({ jobs, clock }) => {
-    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // the thread is there
+    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
     const fromMs = clock.monotonicMs();
     const job = jobs.start('test', STEPS);
     job.setPace(50_000);
@@ -100,7 +100,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
   },
 
   'a cancelled job tidies up and says so, also from its pause': async ({ jobs, clock }) => {
-    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // the thread is there
+    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
     const job = jobs.start('test', STEPS);
     job.setPace(0);
     await new Promise<void>((resolve) => clock.after(300, resolve));

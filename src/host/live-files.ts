@@ -1,6 +1,7 @@
-// What was read from files, and is read anew when they change: certificates and secrets. The files
-// are read every ten seconds, which costs 0.1 ms. A watcher would miss changes: Kubernetes replaces
-// a directory behind a symbolic link, and network file systems report nothing.
+// Content that is read from files and reloaded when they change: certificates and secrets. The
+// files are polled every ten seconds, which costs 0.1 ms. A file watcher would miss changes,
+// because Kubernetes replaces a directory behind a symbolic link, and network file systems report
+// nothing.
 
 import { messageOf } from '../base/errors.ts';
 import type { Clock, Log, Timer } from './host.ts';
@@ -8,14 +9,16 @@ import type { Clock, Log, Timer } from './host.ts';
 const LOOK_MS = 10_000;
 
 export interface LiveFilesOptions<Content> {
-  /** For log lines: `certificate`. */
+  /** The name for log lines, such as `certificate`. */
   readonly name: string;
-  /** Answers `known` itself if nothing has changed. Rejects if the files cannot be used. */
+  /**
+   * Reads the files. Returns `known` itself if nothing has changed. Rejects if they cannot be used.
+   */
   readonly read: (known?: Content) => Promise<Content>;
   readonly clock: Clock;
   readonly log: Log;
   readonly lookMs?: number;
-  /** Called each time when the files have been read. */
+  /** Called after each poll of the files. */
   readonly onLook?: () => void;
 }
 
@@ -27,7 +30,7 @@ export class LiveFiles<Content> {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  /** Rejects if the files cannot be used. */
+  /** Reads the files and starts polling. Rejects if the files cannot be used. */
   static async open<Content>(options: LiveFilesOptions<Content>): Promise<LiveFiles<Content>> {
     return new LiveFiles(options, await options.read());
   }
@@ -42,7 +45,10 @@ export class LiveFiles<Content> {
     return this.#content;
   }
 
-  /** Why the present files cannot be used, so that the content is still that of earlier ones. */
+  /**
+   * Why the current files cannot be used, in which case the content is still from the earlier
+   * files.
+   */
   get fault(): string | undefined {
     return this.#fault;
   }
@@ -74,7 +80,8 @@ export class LiveFiles<Content> {
       log.info('files-renewed', { name });
     } catch (error) {
       const why = messageOf(error);
-      // The first time somebody may just be replacing one file after the other.
+      // Warn only on the second failure, because the first may catch the files halfway through an
+      // update.
       if (why === this.#fault) log.warn('files-not-renewed', { name, why });
       this.#fault = why;
     } finally {

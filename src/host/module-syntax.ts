@@ -1,14 +1,16 @@
-// Lets a user's .js or .ts file be an ES module or CommonJS, whichever its syntax is. Node.js would
-// go by the `type` of the nearest package.json, and `npm init` writes "commonjs" there. But a merge
+// Lets a user's .js or .ts file be an ES module or CommonJS, depending on its syntax. Node.js would
+// use the `type` of the nearest package.json, and `npm init` writes "commonjs" there. But a merge
 // module belongs to the configuration, and must not depend on the project that it happens to be in.
 
 import { registerHooks, stripTypeScriptTypes } from 'node:module';
 import { compileFunction } from 'node:vm';
 
-/** Installed packages declare their type correctly. */
+/**
+ * Matches .js and .ts files outside node_modules. Installed packages declare their type correctly.
+ */
 const AMBIGUOUS_FILE = /^file:(?!.*\/node_modules\/).*\.([jt]s)$/;
 
-/** Applies to all modules that this thread imports from now on. */
+/** Enables syntax detection for all modules that this thread imports afterwards. */
 export function detectModuleSyntax(): void {
   registerHooks({
     load(url, context, nextLoad) {
@@ -28,7 +30,9 @@ export function detectModuleSyntax(): void {
   });
 }
 
-/** As in Node.js' own detection: only an ES module fails to compile as the body of a function. */
+/**
+ * Detects CommonJS as Node.js does: only an ES module fails to compile as the body of a function.
+ */
 function isCommonJs(code: string): boolean {
   try {
     compileFunction(code.replace(/^#!.*/, ''));
@@ -38,7 +42,9 @@ function isCommonJs(code: string): boolean {
   }
 }
 
-/** Without the warning that this function is experimental, which is of no use to an operator. */
+/**
+ * Strips types and suppresses the experimental-feature warning, which is of no use to an operator.
+ */
 function stripTypes(source: string): string {
   const { emitWarning } = process;
   process.emitWarning = () => {};

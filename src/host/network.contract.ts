@@ -1,4 +1,4 @@
-// The contract of Network, as tests; disk.contract.ts says how they are registered. A network may
+// Contract tests for Network; disk.contract.ts describes how they are registered. A network may
 // lose frames, so it is tested on links without faults, on which every implementation delivers all
 // frames.
 
@@ -27,7 +27,7 @@ export function networkContract(kind: string, withNetworks: WithNetworks): void 
   }
 }
 
-/** Records what it receives. */
+/** A receiver that records what it receives. */
 export class Listener implements Receiver {
   readonly frames: Buffer[] = [];
   /** The sender of each frame. */
@@ -44,7 +44,9 @@ export class Listener implements Receiver {
   }
 }
 
-/** Checks every millisecond, and fails after five seconds of the clock. */
+/**
+ * Waits until `condition` holds. Checks every millisecond, and fails after five seconds on `clock`.
+ */
 export async function eventually(clock: Clock, isSo: () => boolean): Promise<void> {
   const from = clock.monotonicMs();
   while (!isSo()) {

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { clockContract } from './clock.contract.ts';
 import { nodeClock } from './node-clock.ts';
 
-/** Timers of the clock do not keep the process alive; a running test must. */
+/** Keeps the process alive while `body` runs, because the clock's timers do not. */
 async function staysAwake(body: Promise<void>): Promise<void> {
   const awake = setInterval(() => undefined, 1000);
   await body.finally(() => clearInterval(awake));
@@ -11,7 +11,7 @@ async function staysAwake(body: Promise<void>): Promise<void> {
 
 clockContract('node clock', (body) => staysAwake(body(nodeClock())));
 
-test('computing counts as work of the event loop, waiting does not', async () => {
+test('computing counts as busy time, and waiting does not', async () => {
   const clock = nodeClock();
   const [fromMs, busyFromMs] = [clock.monotonicMs(), clock.busyMs()];
   while (clock.monotonicMs() - fromMs < 50);
@@ -21,7 +21,7 @@ test('computing counts as work of the event loop, waiting does not', async () =>
   ok(busyMs < passedMs - 10, `${busyMs} ms of ${passedMs}`);
 });
 
-test('a timer is not early wherever within a millisecond it was set', () => {
+test('a timer is never early, wherever within a millisecond it was set', () => {
   const clock = nodeClock();
   const timers = Array.from({ length: 50 }, (_, n) => {
     const setAtMs = clock.monotonicMs();
@@ -35,7 +35,7 @@ test('a timer is not early wherever within a millisecond it was set', () => {
   return staysAwake(Promise.all(timers).then(() => undefined));
 });
 
-test('what the end of a turn asks for follows at once, but not again and again', async () => {
+test('a nested tick-end callback runs immediately, but only one level deep', async () => {
   const clock = nodeClock();
   const order: string[] = [];
   await new Promise<void>((resolve) => {

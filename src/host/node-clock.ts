@@ -5,14 +5,14 @@
 // and it accepts at most 2^31 - 1 ms. `after` promises "at least", so a timer that wakes up too
 // early sleeps again.
 //
-// `about` rounds to a time at which other such work is done too, and all of it shares one timer.
-// These are round times of the wall clock, at which calm nodes gossip as well.
+// `about` rounds to a time at which other such work is due too, and all of it shares one timer.
+// These are round times of the wall clock, at which idle nodes also gossip.
 
 import type { Clock, Timer } from './host.ts';
 
 const SLEEP_MS_MAX = 2 ** 31 - 1;
 
-/** From here on a timer sleeps 1 ms longer, so that it need not wake up twice. */
+/** A timer of at least this length sleeps 1 ms longer, so that it need not wake up twice. */
 const LONG_MS = 100;
 
 /** `about` rounds to a multiple of this, and longer times to a multiple of 2, 4, 8 … times this. */
@@ -31,12 +31,13 @@ export function nodeClock(): Clock {
   };
 }
 
-/** What the function that runs at the end of a turn has asked for; undefined at other times. */
+/** The callbacks that the running tick-end callback has scheduled; undefined at other times. */
 let following: (() => void)[] | undefined;
 
 /**
- * A batch that closes at the end of a turn asks for its frame to be sent. That follows at once,
- * not after the sockets were read once more. What it asks for in turn waits, so that they are read.
+ * Runs a tick-end callback, and then the callbacks that it scheduled. So a batch that closes at the
+ * end of a tick has its frame sent immediately, not after the next socket poll. Callbacks nested
+ * any deeper wait for the next tick, so that sockets are still read.
  */
 function endTurn(run: () => void): void {
   const asked: (() => void)[] = [];
@@ -49,7 +50,9 @@ function endTurn(run: () => void): void {
   for (const each of asked) each();
 }
 
-/** `rounds`: the functions that wait, by the time when they are due. */
+/**
+ * Schedules `run` on a shared timer. `rounds` maps each due time to the functions that wait for it.
+ */
 function joinRound(rounds: Map<number, Set<() => void>>, ms: number, run: () => void): Timer {
   const nowMs = performance.timeOrigin + performance.now();
   const stepMs = ROUND_MS * 2 ** Math.floor(Math.log2(ms / ROUND_MS));
@@ -62,7 +65,7 @@ function joinRound(rounds: Map<number, Set<() => void>>, ms: number, run: () => 
       for (const each of waiting) each();
     });
   }
-  // A new function, since another timer may wait with the same one.
+  // Wrap `run` in a new function, because another timer may be waiting with the same function.
   const called = () => run();
   waiting.add(called);
   return { cancel: () => void waiting.delete(called) };

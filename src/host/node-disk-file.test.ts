@@ -2,7 +2,7 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DirectReads } from './node-disk-file.ts';
 
-test('a wait for the device makes reads go through the pool for fifty times as long', () => {
+test('a device wait sends reads to the thread pool for fifty times as long', () => {
   let deviceReads = 0;
   const reads = new DirectReads(() => deviceReads);
   equal(reads.may(0, 8192), true);
@@ -15,12 +15,12 @@ test('a wait for the device makes reads go through the pool for fifty times as l
   equal(reads.may(11.3, 8192), true);
 });
 
-test('a slow read during which nothing came from a device was only interrupted', () => {
+test('a slow read without device I/O does not disable synchronous reads', () => {
   const reads = new DirectReads(() => 0);
   reads.took(0, 5);
   equal(reads.may(5, 8192), true);
 });
 
-test('a large read is never done on the spot', () => {
+test('a large read is never synchronous', () => {
   equal(new DirectReads(() => 0).may(0, 65_537), false);
 });

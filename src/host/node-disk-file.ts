@@ -15,7 +15,7 @@ export interface OpenedFile {
   readonly path: string;
   readonly handle: FileHandle;
   readonly size: number;
-  /** Shared by all files of a disk. */
+  /** The policy for synchronous reads, shared by all files of a disk. */
   readonly directReads: DirectReads;
 }
 
@@ -25,9 +25,9 @@ export class NodeDiskFile implements DiskFile {
   readonly #directReads: DirectReads;
   readonly #path: string;
   #size: number;
-  /** Opened by the first writeThrough(). */
+  /** The handle for durable writes, opened by the first writeThrough(). */
   #through: Promise<WriteThrough> | undefined;
-  /** Resolves, also after a failure, when the last append or truncation has ended. */
+  /** Resolves, even after a failure, when the last append or truncation has finished. */
   #lastTurn: Promise<unknown> = Promise.resolve();
 
   constructor({ name, path, handle, size, directReads }: OpenedFile) {
@@ -145,8 +145,8 @@ export class NodeDiskFile implements DiskFile {
 }
 
 /**
- * Converts an error of the operating system to DISK_FULL or IO_ERROR. An error without errno is a
- * bug and is thrown as it is.
+ * Converts an operating system error to DISK_FULL or IO_ERROR. An error without errno is a bug and
+ * is rethrown unchanged.
  */
 export function diskError(name: string, cause: unknown): KvorumError {
   if (cause instanceof KvorumError) return cause;
@@ -160,7 +160,7 @@ export function diskError(name: string, cause: unknown): KvorumError {
   return new KvorumError('IO_ERROR', message, fixOf(errno), cause);
 }
 
-/** The operating system's name of an error, such as ENOENT. */
+/** Returns the operating system's name of an error, such as ENOENT. */
 export function errnoOf(error: unknown): string | undefined {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   return typeof code === 'string' ? code : undefined;
@@ -204,7 +204,7 @@ export class WriteThrough {
     return new WriteThrough(await open(path, flags));
   }
 
-  /** All bytes are durable when the promise resolves. */
+  /** Writes bytes at `offset`. All of them are durable when the promise resolves. */
   write(bytes: Buffer, offset: number): Promise<void> {
     const { fd } = this.#handle;
     return new Promise((resolve, reject) => {
@@ -227,11 +227,14 @@ export class WriteThrough {
 }
 
 /**
- * More than reading BYTES_MAX from memory takes, and less than a device needs for the first byte.
+ * Threshold for a slow read: longer than reading BYTES_MAX from memory, shorter than any device
+ * access.
  */
 const SLOW_MS = 0.06;
 const REST_SHARE = 50;
-/** Copying more takes so long that the cost of another thread does not matter. */
+/**
+ * Maximum size of a synchronous read. For larger reads the cost of another thread does not matter.
+ */
 const BYTES_MAX = 64 * 1024;
 
 /**
@@ -251,7 +254,7 @@ export class DirectReads {
 
   /**
    * `deviceReads` returns how much this thread has read from devices so far, in any unit. It is
-   * called only after slow reads, to tell a wait for the device from a wait for the processor.
+   * called only after slow reads, to distinguish a wait for the device from a wait for the CPU.
    */
   constructor(deviceReads: () => number) {
     this.#deviceReads = deviceReads;

@@ -21,17 +21,17 @@ diskContract('node disk', (body) =>
   withDirectory(async (directory) => body(await openNodeDisk(join(directory, 'data', 'n1')))),
 );
 
-test('an existing directory opens as it is; a file in its place is an IO_ERROR', () =>
+test('an existing directory opens unchanged; a file in its place is an IO_ERROR', () =>
   withDirectory(async (directory) => {
     await writeFile(join(directory, 'kept'), 'x');
     deepEqual(await (await openNodeDisk(directory)).list(), ['kept']);
     await rejects(openNodeDisk(join(directory, 'kept')), (error) => hasCode(error, 'IO_ERROR'));
   }));
 
-test('a directory that may not be written is an IO_ERROR that names the cure', () =>
+test('an unwritable directory is an IO_ERROR that explains the fix', () =>
   withDirectory(async (directory) => {
     await chmod(directory, 0o555);
-    // Root may write anywhere, so this test gives up its rights for the one call.
+    // Root may write anywhere, so this test drops its privileges for this one call.
     const isRoot = process.geteuid?.() === 0;
     if (isRoot) process.seteuid?.(NOBODY);
     try {
@@ -44,7 +44,7 @@ test('a directory that may not be written is an IO_ERROR that names the cure', (
     }
   }));
 
-test('a name with a path in it is a bug, not a way out of the directory', () =>
+test('a file name that contains a path is a bug and cannot escape the directory', () =>
   withDirectory(async (directory) => {
     const disk = await openNodeDisk(directory);
     for (const name of ['../a', 'a/b', '', '.', 'lock.db']) {
@@ -52,7 +52,7 @@ test('a name with a path in it is a bug, not a way out of the directory', () =>
     }
   }));
 
-test('a lock held by another process is refused by its pid, and dies with it', () =>
+test('a lock held by another process names its pid, and ends with that process', () =>
   withDirectory(async (directory) => {
     const module = JSON.stringify(new URL('./node-disk.ts', import.meta.url).href);
     const script = `
@@ -76,7 +76,7 @@ test('a lock held by another process is refused by its pid, and dies with it', (
     await (await disk.lock()).release();
   }));
 
-test('errno decides the code', () => {
+test('errno determines the error code', () => {
   const cases = [
     ['ENOSPC', 'DISK_FULL'],
     ['EDQUOT', 'DISK_FULL'],
@@ -92,7 +92,7 @@ test('errno decides the code', () => {
   }
 });
 
-test('space is counted in blocks of the file system, not in what is best read at once', () => {
+test('space is counted in file system blocks, not in the optimal read size', () => {
   const virtiofs = { blocks: 1_000, bavail: 250, bsize: 1_048_576, frsize: 4_096 };
   deepEqual(spaceOf(virtiofs), { freeBytes: 1_024_000, totalBytes: 4_096_000 });
   const unsaid = { blocks: 1_000, bavail: 250, bsize: 4_096 };

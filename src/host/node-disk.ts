@@ -16,13 +16,13 @@ import { DirectReads, diskError, errnoOf, NodeDiskFile } from './node-disk-file.
 
 /** Errors of file systems and platforms that cannot sync a directory. */
 const DIRECTORY_SYNC_UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'EISDIR', 'ENOTSUP']);
-/** Of the thread that reads it. */
+/** The I/O counters of the thread that reads this file. */
 const THREAD_IO = '/proc/thread-self/io';
 
 export const PRIVATE_DIRECTORY_MODE = 0o700;
 const PRIVATE_FILE_MODE = 0o600;
 
-/** Creates `directory` if it is missing. Rejects with IO_ERROR or DISK_FULL. */
+/** Opens the disk, creating `directory` if it is missing. Rejects with IO_ERROR or DISK_FULL. */
 export async function openNodeDisk(directory: string): Promise<Disk> {
   const path = resolve(directory);
   await naming(path, async () => {
@@ -37,8 +37,9 @@ export async function openNodeDisk(directory: string): Promise<Disk> {
 }
 
 /**
- * The sizes are multiples of `frsize`. `bsize` is the optimal size of a read: on most file systems
- * the same, on virtiofs 256 times as much. Older versions of Node.js have only `bsize`.
+ * Computes the disk space. Block counts are in units of `frsize`. `bsize` is the optimal read size:
+ * the same on most file systems, but 256 times as much on virtiofs. Older versions of Node.js have
+ * only `bsize`.
  */
 export function spaceOf(
   stats: Pick<StatsFs, 'bavail' | 'blocks' | 'bsize'> & Partial<Pick<StatsFs, 'frsize'>>,
@@ -48,8 +49,8 @@ export function spaceOf(
 }
 
 /**
- * How much this thread has read from devices; of the whole process where the system does not tell.
- * Compactions read all the time, on another thread.
+ * Returns how much this thread has read from devices, or the whole process if the system does not
+ * report threads. Per thread is better, because compactions read all the time on another thread.
  */
 function deviceReads(): number {
   try {
@@ -137,7 +138,7 @@ async function syncDirectoryAt(path: string): Promise<void> {
   }
 }
 
-/** Runs `act`, and converts its errors to KvorumErrors that name the file. */
+/** Runs `operation`, and converts its errors to KvorumErrors that name the file. */
 async function naming<T>(name: string, act: () => Promise<T>): Promise<T> {
   try {
     return await act();
@@ -147,7 +148,10 @@ async function naming<T>(name: string, act: () => Promise<T>): Promise<T> {
 }
 
 const SQLITE_BUSY = 5;
-/** A journal in a file would need disk space, but a node must start on a full disk too. */
+/**
+ * The journal is in memory, because a file would need disk space and a node must start on a full
+ * disk.
+ */
 const TAKE_LOCK = 'PRAGMA journal_mode = MEMORY; PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE';
 
 /** Prefix of the lock's files, which the disk neither lists nor opens. */
@@ -194,8 +198,9 @@ function lockDatabase(path: string): DatabaseSync | undefined {
 }
 
 /**
- * SQLite would create the file readable by all. An existing file is not opened here, because
- * closing it would release a lock that this process holds on it.
+ * Creates the lock file with private permissions, because SQLite would make it readable by all. An
+ * existing file is not opened here, because closing it would release a lock that this process holds
+ * on it.
  */
 function createIfMissing(path: string): void {
   try {

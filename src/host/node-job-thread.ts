@@ -14,19 +14,18 @@ import { openNodeDisk } from './node-disk.ts';
 import type { ThreadAnswer, ThreadData, ThreadMessage, ThreadOutcome } from './node-jobs.ts';
 
 /**
- * Period of a timer that keeps the thread alive while a job waits for its pace. Any long period
- * will do.
+ * Period of a timer that keeps the thread alive while a job is throttled. Any long period will do.
  */
 const AWAKE_MS = 60_000;
 
 /**
- * How much lower than that of the event loop the thread's priority is: where processors are scarce,
- * it gets a third of the event loop's time.
+ * How much lower this thread's priority is than the event loop's. When CPUs are scarce, it gets a
+ * third of the event loop's time.
  */
 const NICENESS = 5;
 const NICENESS_MAX = 19;
 
-/** For jobs without a data directory, which must not use the disk. */
+/** The placeholder disk for jobs without a data directory, which must not use it. */
 const NO_DISK = undefined as unknown as Disk;
 
 const { directory, modules, loadsUserModules } = workerData as ThreadData;
@@ -45,7 +44,10 @@ port.on('message', (message: ThreadMessage) => {
   else pacers.get(name)?.cancel();
 });
 
-/** Linux sets the priority of the calling thread, other systems that of the whole process. */
+/**
+ * Lowers this thread's priority. Linux applies it to the calling thread, other systems to the
+ * process.
+ */
 function yieldToRequests(): void {
   try {
     setPriority(Math.min(getPriority() + NICENESS, NICENESS_MAX));
@@ -76,8 +78,8 @@ async function outcomeOf(name: string, order: unknown, pacer: JobPacer): Promise
 }
 
 /**
- * Copying between threads loses the class of an error, so the fields of a KvorumError are sent as
- * plain data.
+ * Converts an error to plain data, because copying between threads loses the class of a
+ * KvorumError.
  */
 function failure(error: unknown): ThreadOutcome {
   if (error instanceof KvorumError) {

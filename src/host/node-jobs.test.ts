@@ -16,7 +16,7 @@ const MODULES = { test: MODULE, other: MODULE };
 async function withJobs(body: (host: JobsHost) => Promise<void>): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-jobs-'));
   const jobs = nodeJobs({ directory, modules: MODULES });
-  // Timers of the clock let a process end; a test that waits for one must not.
+  // Keep the process alive, because the clock's timers do not.
   const awake = setInterval(() => undefined, 1000);
   try {
     await body({ jobs, disk: await openNodeDisk(directory), clock: nodeClock() });
@@ -29,7 +29,7 @@ async function withJobs(body: (host: JobsHost) => Promise<void>): Promise<void> 
 
 jobsContract('node jobs', withJobs);
 
-test('a thread that dies rejects its job, and the next one gets a new thread', () =>
+test('a thread that dies rejects its job, and the next job gets a new thread', () =>
   withJobs(async ({ jobs }) => {
     const next = { kind: 'echo', bytes: Buffer.from('a') };
     const [died, echo] = [jobs.start('test', { kind: 'die' }), jobs.start('test', next)];
@@ -46,7 +46,7 @@ test('a module that cannot be loaded is a rejection, not a crash', () =>
     equal(await jobs.start('test', { kind: 'steps', file: 'a', steps: 1, bytes: 1 }).done, 'did 1');
   }));
 
-test('the lock of the directory stays with the node while its jobs run', () =>
+test('the node keeps the directory lock while its jobs run', () =>
   withJobs(async ({ jobs, disk }) => {
     const lock = await disk.lock();
     await jobs.start('test', { kind: 'steps', file: 'a', steps: 1, bytes: 1 }).done;
@@ -54,12 +54,12 @@ test('the lock of the directory stays with the node while its jobs run', () =>
     await lock.release();
   }));
 
-test('the answer of an aborted job is not taken for that of the next one', () =>
+test('the result of an aborted job is not mistaken for that of the next job', () =>
   withJobs(async ({ jobs }) => {
-    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // the thread is there
+    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
     const memory = new Int32Array(new SharedArrayBuffer(4));
     const late = jobs.start('test', { kind: 'mark', memory: memory.buffer });
-    // This thread is busy while the answer arrives.
+    // Block this thread while the result arrives.
     Atomics.wait(memory, 0, 0, 200);
     late.abort();
     const next = jobs.start('test', { kind: 'steps', file: 'a', steps: 1, bytes: 1 });
@@ -67,7 +67,7 @@ test('the answer of an aborted job is not taken for that of the next one', () =>
     equal(await next.done, 'did 1');
   }));
 
-test('jobs leave processors to the event loop', requires('linux'), () =>
+test('jobs run at a lower priority than the event loop', requires('linux'), () =>
   withJobs(async ({ jobs }) => {
     const before = getPriority();
     equal(await jobs.start('test', { kind: 'priority' }).done, Math.min(before + 5, 19));

@@ -7,7 +7,9 @@ import { GOSSIP_PRESETS } from './gossip-preset.ts';
 const PRESET = GOSSIP_PRESETS.lan;
 const { intervalMs } = PRESET;
 
-/** A detector that has heard one other member at every interval until `nowMs`. */
+/**
+ * A detector that has received a heartbeat from one other member at every interval until `nowMs`.
+ */
 class Watch {
   readonly detector = new FailureDetector(2, PRESET, 0);
   nowMs = 0;
@@ -44,7 +46,7 @@ class Watch {
   }
 }
 
-test('a member is not alive before it was heard directly or sent a new heartbeat', () => {
+test('a member is not alive before direct contact or a new heartbeat', () => {
   const detector = new FailureDetector(2, PRESET, 0);
   detector.tick(0);
   deepEqual([detector.state(1), detector.isAlive(1)], ['unheard', false]);
@@ -66,7 +68,7 @@ test('a silent member is suspect, then down within 2.5 s; one message clears it'
   equal(watch.state, 'alive');
 });
 
-test('a member that only others hear, and that never answers, is down within 2.5 s', () => {
+test('a member with relayed heartbeats but no responses is down within 2.5 s', () => {
   const watch = new Watch();
   const fromMs = watch.nowMs;
   const relay = () => {
@@ -81,7 +83,7 @@ test('a member that only others hear, and that never answers, is down within 2.5
   equal(watch.state, 'alive');
 });
 
-test('after a broken connection a member is down at once, until it answers', () => {
+test('after a broken connection a member is down at once, until it responds', () => {
   const watch = new Watch();
   watch.detector.broke(1, watch.nowMs);
   equal(watch.state, 'down');
@@ -91,7 +93,7 @@ test('after a broken connection a member is down at once, until it answers', () 
   equal(watch.state, 'alive');
 });
 
-test('a member that left has that state until it is heard again', () => {
+test('a member that left keeps that state until its next heartbeat', () => {
   const watch = new Watch();
   watch.detector.left(1, watch.nowMs);
   watch.detector.broke(1, watch.nowMs);
@@ -114,7 +116,7 @@ test('a node does not hold its own pause against other members', () => {
   ok(ms <= 2_500 + 20 * intervalMs, `${ms} ms`);
 });
 
-test('an answer right after a pause does not delay the detection of a failure', () => {
+test('a response right after a pause does not delay failure detection', () => {
   const watch = new Watch();
   watch.nowMs += 30_000;
   watch.detector.answered(1, watch.nowMs);
@@ -122,7 +124,7 @@ test('an answer right after a pause does not delay the detection of a failure', 
   ok(ms <= 2_500, `${ms} ms`);
 });
 
-test('late answers make a member slow, and fast ones end that', () => {
+test('late responses make a member slow, and fast responses clear that', () => {
   const watch = new Watch();
   for (let i = 0; i < 20; i++) watch.detector.answered(1, watch.nowMs, PRESET.slowMs * 2);
   ok(watch.detector.isSlow(1));
@@ -130,7 +132,7 @@ test('late answers make a member slow, and fast ones end that', () => {
   ok(!watch.detector.isSlow(1));
 });
 
-test('requests that time out make a member slow, but not down while it answers gossip', () => {
+test('timeouts make a member slow, but not down while it responds to gossip', () => {
   const watch = new Watch();
   for (let round = 0; round < 40; round++) {
     watch.pass(intervalMs);

@@ -1,5 +1,5 @@
-// This node's judgement of every other member, from the heartbeats it hears and from the outcome of
-// its own requests:
+// The failure detector. It derives the state of every other member from the heartbeats that this
+// node receives and from the outcome of its own requests:
 //
 //                     phi >= 4        phi >= 8, or the connection broke
 //   unheard ───> alive <──> suspect ─────────────────────────────────────> down
@@ -7,13 +7,13 @@
 //                  └─────────────────────────────────────────────────────────┘
 //   left: the member announced that it was stopping; it is alive again once it starts anew
 //
-// phi is the suspicion level of `ArrivalWindow`, plus one for each round without an answer since
-// the last one. So a member is also down if other nodes hear it but it does not answer this node. A
-// broken connection counts at once. Independently of this, a member is `slow` if its answers take
-// long.
+// phi is the suspicion level of `ArrivalWindow`, plus one for each round with a failed request
+// since the last response. A member is therefore also down if other nodes relay its heartbeats but
+// it does not respond to this node. A broken connection counts immediately. Independently of its
+// state, a member is `slow` if its response time is high.
 //
-// After a pause of this node's own process, the time of the pause is not held against the other
-// members. Each node judges for itself, and judgements are never gossiped.
+// A pause of this node's own process does not count against the other members. Each node decides
+// for itself, and its verdicts are never gossiped.
 
 import { type GossipPreset, reachesAll } from './gossip-preset.ts';
 
@@ -27,7 +27,8 @@ export type MemberState = (typeof MEMBER_STATES)[number];
 
 const SUSPECT_PHI = 4;
 /**
- * A false alarm in 10^8 heartbeats if the network stays as regular as it was; or 8 failed rounds.
+ * Threshold for `down`: one false alarm in 10^8 heartbeats if the network stays equally regular, or
+ * 8 failed rounds.
  */
 const DOWN_PHI = 8;
 
@@ -40,7 +41,7 @@ const OWN_PAUSE_MS = 1_000;
 /** After this many rounds without another failure, earlier failures are forgotten. */
 const FORGOTTEN_ROUNDS = 8;
 
-/** Weight of a new answer in the smoothed answer time. */
+/** Weight of a new sample in the smoothed response time. */
 const ANSWER_WEIGHT = 1 / 8;
 
 interface MemberRecord {
@@ -48,28 +49,28 @@ interface MemberRecord {
   readonly arrivals: ArrivalWindow;
   /** Monotonic time of the last heartbeat; undefined if the next interval must not be measured. */
   arrivedMs: number | undefined;
-  /** Monotonic time of the last heartbeat or answer; undefined if there was none. */
+  /** Monotonic time of the last heartbeat or response; undefined if there was none. */
   heardMs: number | undefined;
   hasLeft: boolean;
   isBroken: boolean;
-  /** Number of rounds with a failed request since the last answer. */
+  /** Number of rounds with a failed request since the last response. */
   failures: number;
   failedMs: number;
-  /** Smoothed answer time; undefined before the first answer. */
+  /** Smoothed response time; undefined before the first response. */
   answerMs: number | undefined;
   isSlow: boolean;
 }
 
 export class FailureDetector {
-  /** How often a member went down. */
+  /** Number of times that any member went down. */
   downs = 0;
   readonly #preset: GossipPreset;
   readonly #records: MemberRecord[];
   /** When this process was last known to be running. */
   #awakeMs: number;
-  /** When its latest pause ended. */
+  /** When this process's latest pause ended. */
   #wokeMs: number;
-  /** When it began to call the others. */
+  /** When this node started gossiping. */
   #firstTickMs: number | undefined;
 
   constructor(count: number, preset: GossipPreset, nowMs: number) {
@@ -108,8 +109,8 @@ export class FailureDetector {
   }
 
   /**
-   * Whether this node has started so recently that the silence of the member means nothing yet: its
-   * first answer may be on the way.
+   * Returns whether this node started so recently that the member's silence means nothing yet,
+   * because its first response may be in flight.
    */
   isUnknown(member: number, nowMs: number): boolean {
     const { state, isBroken } = this.#of(member);
@@ -118,30 +119,36 @@ export class FailureDetector {
     return nowMs - (this.#firstTickMs ?? nowMs) < pauseMs + answerMs;
   }
 
-  /** Whether a live member answers late or misses deadlines. */
+  /** Returns whether a live member responds late or misses deadlines. */
   isSlow(member: number): boolean {
     return this.#of(member).isSlow && this.isAlive(member);
   }
 
-  /** Milliseconds since its last heartbeat or answer; undefined if there was none. */
+  /**
+   * Returns the milliseconds since the member's last heartbeat or response; undefined if there was
+   * none.
+   */
   silentMs(member: number, nowMs: number): number | undefined {
     const { heardMs } = this.#of(member);
     return heardMs === undefined ? undefined : Math.max(0, nowMs - heardMs);
   }
 
-  /** Its usual answer time in milliseconds; undefined if it has never answered. */
+  /**
+   * Returns the member's smoothed response time in milliseconds; undefined if it has never
+   * responded.
+   */
   answerMs(member: number): number | undefined {
     return this.#of(member).answerMs;
   }
 
-  /** 0 for members that were never heard or have left. */
+  /** Returns the member's suspicion level; 0 if it was never heard from or has left. */
   phi(member: number, nowMs: number): number {
     const record = this.#of(member);
     if (record.heardMs === undefined || record.hasLeft) return 0;
     const { intervalMs, pauseMs, deviationMsMin } = this.#preset;
     const silentMs = nowMs - record.heardMs;
-    // Where rounds reach everybody, longer intervals mean that they are rare, because all is calm.
-    // That must not delay the verdict.
+    // If each round reaches every member, longer intervals only mean that an idle cluster gossips
+    // less often. That must not delay failure detection.
     const isSmall = reachesAll(this.#preset, this.#records.length);
     const rareMs = isSmall ? Math.max(0, record.arrivals.meanMs - intervalMs) : 0;
     const phi = record.arrivals.phi(silentMs, pauseMs - rareMs, deviationMsMin);
@@ -165,13 +172,13 @@ export class FailureDetector {
     this.#judge(member, nowMs);
   }
 
-  /** Records a sign of life from a live member that is neither a heartbeat nor an answer. */
+  /** Records a sign of life from a live member that is neither a heartbeat nor a response. */
   heard(member: number, nowMs: number): void {
     this.awake(nowMs);
     this.#of(member).heardMs = nowMs;
   }
 
-  /** Records an answer, which proves that both directions work. `tookMs` is the time it took. */
+  /** Records a response, which proves that both directions work. `tookMs` is the response time. */
   answered(member: number, nowMs: number, tookMs?: number): void {
     this.awake(nowMs);
     const record = this.#of(member);
@@ -182,7 +189,7 @@ export class FailureDetector {
     if (record.state !== 'alive') this.#judge(member, nowMs);
   }
 
-  /** Records that a request sent at `askedMs` was not answered in time. */
+  /** Records that a request sent at `sentMs` timed out. */
   failed(member: number, askedMs: number, nowMs: number): void {
     this.awake(nowMs);
     const record = this.#of(member);
@@ -207,7 +214,9 @@ export class FailureDetector {
     this.#judge(member, nowMs);
   }
 
-  /** Updates the state of all members. To be called whenever Gossip.nextTickMs() have passed. */
+  /**
+   * Updates the state of all members. Must be called at the interval given by Gossip.nextTickMs().
+   */
   tick(nowMs: number): void {
     this.#firstTickMs ??= nowMs;
     this.awake(nowMs);
@@ -237,7 +246,8 @@ export class FailureDetector {
   }
 
   #measure(record: MemberRecord, tookMs: number): void {
-    // Capped, so that a member becomes slow after about six late answers, not after a single one.
+    // The sample is capped, so that a member becomes slow after about six late responses, not after
+    // a single one.
     const boundedMs = Math.min(tookMs, 2 * this.#preset.slowMs);
     const usualMs = record.answerMs ?? 0;
     record.answerMs = usualMs + (boundedMs - usualMs) * ANSWER_WEIGHT;
@@ -262,7 +272,10 @@ export class FailureDetector {
   }
 }
 
-/** Smallest weight of a new interval: about the last 30 count, because networks change. */
+/**
+ * Minimum weight of a new interval. Only about the last 30 intervals count, because networks
+ * change.
+ */
 const WEIGHT_MIN = 1 / 32;
 
 /**

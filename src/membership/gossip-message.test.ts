@@ -108,7 +108,7 @@ test('messages are equal after decoding, and no longer than computed', () => {
   fc.assert(property, casesOf(300));
 });
 
-test('the gossip of docs/wire-protocol.md', () => {
+test('gossip encodes as in docs/wire-protocol.md', () => {
   const { member, generation, version, hasLeft } = N7;
   const stamps = [{ member, generation, version, hasLeft }];
   const hex = (each: GossipMessage) => written(each).toString('hex');
@@ -122,7 +122,7 @@ test('the gossip of docs/wire-protocol.md', () => {
   );
 });
 
-test('the first release reads a strain as a heartbeat of a member that cannot exist', () => {
+test("the first release reads a load extension as an unknown member's heartbeat", () => {
   const bytes = written({ kind: 'closing', heartbeats: [N7, { ...N7, member: 9 }] });
   const strained = { ...N7, load: { ...N7.load, ...STRAIN } };
   const longer = written({ kind: 'closing', heartbeats: [strained, { ...N7, member: 9 }] });
@@ -130,7 +130,10 @@ test('the first release reads a strain as a heartbeat of a member that cannot ex
   deepEqual(firstReleaseMembers(longer), [7, 2 ** 21 + 7, 9]);
 });
 
-/** Members of a closing, by the format of commit 6e9e787: the same fields for every entry. */
+/**
+ * Decodes the members of a closing message as commit 6e9e787 does, with the same fields for every
+ * entry.
+ */
 function firstReleaseMembers(bytes: Buffer): number[] {
   const r = new ByteReader(bytes);
   r.u8();

@@ -2,9 +2,9 @@
 // Thomas: "Efficient Reconciliation and Flow Control for Anti-Entropy Protocols" (Scuttlebutt,
 // LADIS 2008):
 //
-//   A ── digest: how much A knows of some members ──────────────────────────────> B
-//   A <── answer: what B knows better, and a list of what A knows better ──────── B
-//   A ── closing: what B asked for ─────────────────────────────────────────────> B
+//   A ── digest: A's versions of some members' heartbeats ──────────────────────> B
+//   A <── answer: B's newer heartbeats, and a list of those that B wants ──────── B
+//   A ── closing: the heartbeats that B wanted ─────────────────────────────────> B
 //
 // The answer proves to A that B is alive and both directions work; the closing proves the same to
 // B, and is left out if B asked for nothing. A node that stops sends a closing without a preceding
@@ -19,31 +19,35 @@
 //   heartbeats  varint count │ heartbeat*
 //   stamp       varint member │ varint generation │ varint 2 · version + hasLeft
 //   heartbeat   stamp │ varint epoch │ u8 flags: 1 disk full │ u8 free disk space in per cent
-//               varint timer lateness in ms │ varint requests per second │ strain?
-//   strain      varint 2^21 + member │ varint 0 │ varint 0 │ varint hints │ u8 flags: 1 rebuilding
-//               u8 busy in per cent │ varint data in per cent │ varint refused per second
+//               varint timer lateness in ms │ varint requests per second │ extension?
+//   extension   varint 2^21 + member │ varint 0 │ varint 0 │ varint hints │ u8 flags: 1 rebuilding
+//               u8 busy in per cent │ varint data in per cent │ varint rejections per second
 //
-// A strain has the form of a heartbeat, and counts as one, of a member that cannot exist: node
-// numbers have 21 bits. The first release takes it for the heartbeat of a stranger and ignores it.
+// The load extension is encoded and counted as the heartbeat of a member that cannot exist, because
+// node numbers have 21 bits. The first release treats it as the heartbeat of an unknown peer and
+// ignores it.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 
 export type GossipMessage =
   | {
       readonly kind: 'digest';
-      /** Wall clock of the sender, from which receivers learn how late other messages are. */
+      /** The sender's wall clock, which receivers use to estimate how late other messages are. */
       readonly sentMs: number;
       readonly stamps: readonly Stamp[];
     }
   | {
       readonly kind: 'answer';
       readonly heartbeats: readonly Heartbeat[];
-      /** Members of which the sender wants the heartbeat, each with the stamp that it has. */
+      /** The members whose heartbeats the sender wants, each with the stamp that the sender has. */
       readonly wanted: readonly Stamp[];
     }
   | { readonly kind: 'closing'; readonly heartbeats: readonly Heartbeat[] };
 
-/** Identifies one state of a heartbeat. Generation 0 and version 0 mean that none was heard. */
+/**
+ * Identifies one version of a heartbeat. Generation 0 and version 0 mean that no heartbeat was
+ * received.
+ */
 export interface Stamp {
   /** The 21-bit number of the node, as in its dots (node/topology.ts). */
   readonly member: number;
@@ -54,43 +58,46 @@ export interface Stamp {
 }
 
 /**
- * What a member reports about itself. Only the member creates its heartbeats, so two of them are
- * never merged: the later one replaces the other. Later means: a higher generation; then `hasLeft`
- * before not; then a higher version.
+ * What a member reports about itself. Only the member creates its heartbeats, so they are never
+ * merged: the later heartbeat replaces the earlier. They are ordered by generation, then by
+ * `hasLeft`, then by version.
  *
  * A generation is one run of a node's process, named after the wall clock at its start (SWIM calls
  * it incarnation). A version counts rounds of gossip. Nothing follows `hasLeft` within a
  * generation, so delayed messages cannot bring the member back; only its next start can.
  */
 export interface Heartbeat extends Stamp {
-  /** Number of the newest topology that the member knows. */
+  /** Epoch of the newest topology that the member knows. */
   readonly epoch: number;
   readonly load: Load;
 }
 
 export interface Load {
-  /** Whether it refuses writes because its disk is full. */
+  /** Whether the member rejects writes because its disk is full. */
   readonly isDiskFull: boolean;
   /** Free disk space in per cent; 255 if unknown. */
   readonly freePercent: number;
   /**
-   * How late its timers fire, in milliseconds: the delay that a busy event loop adds to requests.
+   * How late the member's timers fire, in milliseconds: the delay that a busy event loop adds to
+   * requests.
    */
   readonly lateMs: number;
-  /** Rate of reads and writes that it coordinated since its previous round. */
+  /** Rate of reads and writes that the member has coordinated since its previous round. */
   readonly requestsPerSecond: number;
   /**
-   * Share of the time in which its event loop works, in per cent. Undefined for a node of the first
-   * release, which does not tell what follows either, or for one that was not heard yet.
+   * Event-loop utilization in per cent. Undefined if no heartbeat was received yet, or if the
+   * member runs the first release, which reports none of the following fields either.
    */
   readonly busyPercent: number | undefined;
-  /** What its data takes of its disk, in per cent. The rest is free, or belongs to others. */
+  /**
+   * Percentage of the member's disk that its data uses. The rest is free or used by other files.
+   */
   readonly dataPercent: number;
-  /** Rate of reads and writes that it refused since its previous round. */
+  /** Rate of reads and writes that the member has rejected since its previous round. */
   readonly refusedPerSecond: number;
-  /** Whether copies of it are being rebuilt after a loss. */
+  /** Whether the member is rebuilding its replicas after data loss. */
   readonly isRebuilding: boolean;
-  /** Number of writes that it keeps for nodes that missed them. */
+  /** Number of hints that the member stores for nodes that missed writes. */
   readonly hints: number;
 }
 
@@ -113,11 +120,14 @@ export const IDLE: Load = {
 const KINDS = ['digest', 'answer', 'closing'] as const;
 const DISK_FULL = 1;
 const REBUILDING = 1;
-/** Added to the node number of a member, it marks the strain of that member. */
+/** Offset added to a member's node number to mark its load extension. */
 const STRAIN = 2 ** 21;
-/** Milliseconds up to the year 10889. A refuted generation plus one can still be encoded. */
+/**
+ * Maximum generation: milliseconds up to the year 10889. A refuted generation plus one can still be
+ * encoded.
+ */
 const GENERATION_MAX = 2 ** 48;
-/** Largest size of the kind, the clock and two counts. */
+/** Maximum size of a message's kind, clock and two counts. */
 export const MESSAGE_OVERHEAD_BYTES = 20;
 
 export function writeGossip(w: ByteWriter, message: GossipMessage): void {
@@ -137,7 +147,7 @@ export function writeGossip(w: ByteWriter, message: GossipMessage): void {
   }
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes a gossip message. Throws BAD_BYTES. */
 export function readGossip(r: ByteReader): GossipMessage {
   const number = r.u8();
   const kind = KINDS[number - 1];
@@ -221,7 +231,7 @@ function writeStrain(w: ByteWriter, { member, load }: Heartbeat): void {
   w.varint(load.refusedPerSecond);
 }
 
-/** Reads entries one by one: a malformed count must not make it allocate memory in advance. */
+/** Reads entries one by one, so that a malformed count cannot cause a large allocation. */
 function readAll<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
   const count = r.varint();
   const all: T[] = [];
@@ -235,7 +245,7 @@ function readStamp(r: ByteReader): Stamp {
   return { member, generation, version: Math.floor(state / 2), hasLeft: state % 2 === 1 };
 }
 
-/** Adds each strain to the heartbeat that it follows. */
+/** Reads heartbeats, merging each load extension into the preceding heartbeat. */
 function readHeartbeats(r: ByteReader): Heartbeat[] {
   const heartbeats: Heartbeat[] = [];
   for (const each of readAll(r, readHeartbeat)) {
@@ -277,7 +287,8 @@ export function isLater(a: Stamp, b: Stamp): boolean {
 }
 
 /**
- * How outdated `known` is. If a message has no room for all heartbeats, the greatest gaps go first.
+ * Returns how outdated `known` is. If not all heartbeats fit into a message, those with the largest
+ * gaps are sent first.
  */
 export function gapBetween(newest: Stamp, known: Stamp): number {
   if (newest.generation !== known.generation || newest.hasLeft !== known.hasLeft) return Infinity;

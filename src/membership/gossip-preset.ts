@@ -18,9 +18,12 @@ export interface GossipPreset {
   readonly pauseMs: number;
   /** Lower bound for the assumed standard deviation of the time between heartbeats. */
   readonly deviationMsMin: number;
-  /** A member is `slow` while its usual answer time is above this, until it falls below half. */
+  /**
+   * A member becomes `slow` when its smoothed response time exceeds this, and recovers below half
+   * of it.
+   */
   readonly slowMs: number;
-  /** Largest size of a message. What does not fit waits, and the most outdated entries go first. */
+  /** Maximum message size. The most outdated entries are sent first, and the rest waits. */
   readonly messageBytesMax: number;
 }
 
@@ -57,7 +60,7 @@ export const GOSSIP_PRESETS = {
   },
 } as const satisfies Record<string, GossipPreset>;
 
-/** Whether each round of a node reaches all `members`, itself included. */
+/** Returns whether each round reaches every other member of a cluster of `members` nodes. */
 export function reachesAll({ fanOut }: GossipPreset, members: number): boolean {
   return members - 1 <= fanOut;
 }

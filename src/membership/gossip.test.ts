@@ -24,7 +24,7 @@ function netOf(seed: number, options: Partial<GossipNetOptions> = {}): GossipNet
   return new GossipNet({ nodes: 5, preset: LAN, dice, ...options });
 }
 
-/** The state of `member` according to each running node. */
+/** Returns the state of `member` according to each running node. */
 function verdictsOn(net: GossipNet, member: number): (string | undefined)[] {
   return net.nodes.flatMap((node, index) => {
     return node === undefined || index === member ? [] : [node.detector.state(member)];
@@ -39,7 +39,7 @@ function allAlive(net: GossipNet): () => boolean {
   return () => net.nodes.every((_, member) => allSay(net, member, 'alive')());
 }
 
-test('all nodes learn of all members, although messages are lost, duplicated and reordered', () => {
+test('all nodes discover each other despite lost, duplicated and reordered messages', () => {
   const weather = fc.record(
     {
       nodes: fc.integer({ min: 2, max: 12 }),
@@ -63,7 +63,7 @@ test('all nodes learn of all members, although messages are lost, duplicated and
   fc.assert(property, { numRuns: 30 });
 });
 
-test('all nodes take a silent one for down within 2.5 s, and for alive when it is back', () => {
+test('all nodes mark a silent node down within 2.5 s, and alive when it returns', () => {
   const net = netOf(1);
   net.run(10_000);
   net.silence(2);
@@ -72,7 +72,7 @@ test('all nodes take a silent one for down within 2.5 s, and for alive when it i
   ok(net.until(allAlive(net), 9_000) < 1_000);
 });
 
-test('a small cluster that nobody uses says less, and notices a silent node as quickly', () => {
+test('a small idle cluster gossips less, and detects a silent node as quickly', () => {
   for (const nodes of [2, 3, 4]) {
     const idle = netOf(7, { nodes });
     const busy = netOf(7, { nodes, load: { ...IDLE, requestsPerSecond: 1 } });
@@ -110,7 +110,7 @@ test('a node that starts with an old generation takes a higher one', () => {
   ok((net.nodes[1]?.heartbeat(1).generation ?? 0) > 1);
 });
 
-test('a one-way partition: the node without answers takes the other one for down', () => {
+test('in a one-way partition, the node without responses marks the other down', () => {
   for (const [from, to] of [
     [0, 1],
     [1, 0],

@@ -1,11 +1,11 @@
 // Gossip between the members of a cluster: which of them are alive, how busy they are, and which
-// topology is the newest. In each round a node increments its heartbeat and exchanges news with a
-// few random members (gossip-message.ts). News therefore reaches n members in O(log n) rounds,
-// whichever of them are down. Each node feeds what it hears to its own failure detector.
+// topology is the newest. In each round a node increments its heartbeat and exchanges heartbeats
+// with a few random members (gossip-message.ts). Updates therefore reach n members in O(log n)
+// rounds, whichever members are down. Each node feeds what it receives to its own failure detector.
 //
-// Gossip influences which nodes are asked, never which node owns a slot. The caller runs tick()
-// whenever nextTickMs() have passed, and delivers messages, which may be late, duplicated,
-// reordered or lost.
+// Gossip influences which nodes receive requests, never which node owns a slot. The caller runs
+// tick() at the interval given by nextTickMs() and delivers messages, which may be late,
+// duplicated, reordered or lost.
 
 import { assert } from '../base/assert.ts';
 import { FailureDetector } from './failure-detector.ts';
@@ -23,22 +23,24 @@ import {
 } from './gossip-message.ts';
 import { type GossipPreset, reachesAll } from './gossip-preset.ts';
 
-/** Interval at which tick() must be called, in milliseconds, unless all is calm. */
+/** Interval at which tick() must be called, in milliseconds, unless the cluster is idle. */
 export const GOSSIP_TICK_MS = 100;
 
 /**
- * The same while a small cluster is calm, and so the usual time between two of its rounds: an
- * idle node spends more on waking up than on anything else.
+ * The tick interval, and thus the usual time between rounds, while a small cluster is idle. It is
+ * longer because wake-ups are the main cost of an idle node.
  */
 const CALM_TICK_MS = 500;
 
 /**
- * Where each round reaches everybody, the heartbeat of a member comes with its next answer. Apart
- * from that it is wanted only if it is so many rounds ahead of the known one.
+ * If each round reaches every member, a member's heartbeat arrives with its next response anyway.
+ * It is requested separately only if it is this many rounds ahead of the known heartbeat.
  */
 const WANTED_GAP = 3;
 
-/** For this long after its start, a node gossips at every tick until it has heard every member. */
+/**
+ * For this long after its start, a node gossips at every tick until it has heard from every member.
+ */
 const EAGER_MS = 5_000;
 
 export interface GossipOptions {
@@ -46,14 +48,17 @@ export interface GossipOptions {
   readonly members: readonly number[];
   /** Index of this node. */
   readonly self: number;
-  /** Should be higher than in any earlier run of this node. If it is not, gossip raises it. */
+  /**
+   * This node's generation. It should be higher than in any earlier run; otherwise gossip raises
+   * it.
+   */
   readonly generation: number;
   readonly epoch: number;
   readonly preset: GossipPreset;
   /** Returns a random integer from 0 to `below` - 1. */
   readonly dice: (below: number) => number;
   readonly nowMs: number;
-  /** Further stamps to add to every digest. They do not stand for members. */
+  /** Extra stamps that are added to every digest and do not represent members. */
   readonly beside?: readonly Stamp[];
 }
 
@@ -78,13 +83,16 @@ interface OpenExchange {
 
 export class Gossip {
   readonly detector: FailureDetector;
-  /** Members that have left for good, with which no exchange is begun. */
+  /** Members that have left permanently. No exchanges are started with them. */
   absent: ReadonlySet<number> = new Set();
-  /** Whether members wait for each other's next heartbeat, so that none should be saved. */
+  /**
+   * Whether members are waiting for each other's next heartbeat, so that gossip must not be
+   * reduced.
+   */
   isAwaited = false;
   readonly #table: MemberTable;
   readonly #options: GossipOptions;
-  /** Exchanges started by this node that are not answered yet, oldest first. */
+  /** Exchanges started by this node that are awaiting a response, oldest first. */
   readonly #open = new Map<number, OpenExchange>();
   #lastExchange: number;
   #nextRoundMs: number;
@@ -99,28 +107,31 @@ export class Gossip {
     this.#nextRoundMs = nowMs;
   }
 
-  /** Number of exchanges started by this node that were not answered in time. */
+  /** Number of exchanges started by this node that timed out. */
   get exchangesLost(): number {
     return this.#exchangesLost;
   }
 
-  /** Adds members at the end of the list; those before keep their places. */
+  /** Appends members to the list. Existing members keep their indexes. */
   extend(members: readonly number[]): void {
     this.#table.extend(members);
     this.detector.extend(this.#table.size);
   }
 
-  /** Announces from the next heartbeat on that this node has taken the topology `epoch`. */
+  /** Announces, from the next heartbeat on, that this node has applied the topology `epoch`. */
   took(epoch: number): void {
     this.#table.took(epoch);
   }
 
-  /** The latest heartbeat of `member`; its generation is 0 if none has been heard. */
+  /** Returns the latest heartbeat of `member`. Its generation is 0 if none has been received. */
   heartbeat(member: number): Heartbeat {
     return this.#table.of(member);
   }
 
-  /** Updates the failure detector and starts a round if one is due. Only then it calls `load`. */
+  /**
+   * Updates the failure detector and starts a round if one is due. `load` is called only for a new
+   * round.
+   */
   tick({ nowMs, wallMs }: Moment, load: () => Load): Outgoing[] {
     this.#expire(nowMs);
     this.detector.tick(nowMs);
@@ -132,8 +143,8 @@ export class Gossip {
   }
 
   /**
-   * Milliseconds after which tick() is to be called again. Calm nodes choose the same times of the
-   * wall clock, so that each wakes up once for its own round and for those of the others.
+   * Returns the milliseconds until the next tick(). Idle nodes align their ticks to the wall clock,
+   * so that each wakes up only once for its own round and the rounds of the others.
    */
   nextTickMs({ nowMs, wallMs }: Moment): number {
     if (!this.#isCalm(nowMs)) return GOSSIP_TICK_MS;
@@ -144,12 +155,13 @@ export class Gossip {
   hear(from: number, exchange: number, message: GossipMessage, nowMs: number): Outgoing[] {
     if (message.kind === 'digest') {
       const isUsual = this.#isSmall && !this.isAwaited && this.#isUnsuspicious(from, nowMs);
-      // The first stamp is that of the sender.
+      // The first stamp is the sender's.
       const [sender] = message.stamps;
       if (isUsual && sender !== undefined && isLater(sender, this.heartbeat(from))) {
         this.detector.heard(from, nowMs);
       }
-      // What a suspicious member sends to close the exchange clears it.
+      // A suspected member is asked for any newer heartbeat, because its closing message clears the
+      // suspicion.
       const compared = this.#table.compare(message.stamps, isUsual ? WANTED_GAP : 1);
       return [{ to: from, exchange, message: { kind: 'answer', ...compared } }];
     }
@@ -188,8 +200,8 @@ export class Gossip {
   }
 
   /**
-   * A digest for one member that has said goodbye. If it comes back with an empty disk, it may not
-   * know whom to call. No answer is expected, so no exchange is opened.
+   * Sends a digest to one member that announced its shutdown, because it may not know any peer if
+   * it returns with an empty disk. No response is expected, so no exchange is opened.
    */
   #probeStopped(wallMs: number): Outgoing[] {
     const stopped = this.#others((member) => this.detector.state(member) === 'left');
@@ -221,7 +233,10 @@ export class Gossip {
     return reachesAll(this.#options.preset, this.#table.size);
   }
 
-  /** Whether no live member of a small cluster serves requests or is in the least suspicious. */
+  /**
+   * Returns whether the cluster is small and no live member serves requests or is under any
+   * suspicion.
+   */
   #isCalm(nowMs: number): boolean {
     if (!this.#isSmall || this.isAwaited || this.#isEager(nowMs)) return false;
     const isBusy = (member: number) => this.heartbeat(member).load.requestsPerSecond > 0;
@@ -236,7 +251,7 @@ export class Gossip {
     return this.detector.state(member) === 'alive' && this.detector.phi(member, nowMs) === 0;
   }
 
-  /** Random live members, and at least one that is down, in case it has recovered. */
+  /** Picks random live members, and at least one member that is down, in case it has recovered. */
   #partners(nowMs: number): number[] {
     const { fanOut } = this.#options.preset;
     const { detector } = this;
@@ -284,13 +299,13 @@ export interface MemberTableOptions {
 }
 
 /**
- * The latest heartbeat of every member, including this node, and the choice of what to send in
- * digests and answers. Messages have a limited size. A digest therefore covers a window that moves
- * through the members from one digest to the next, and heartbeats are sent in the order of how
- * outdated the receiver is (Scuttlebutt's depth ordering). So every member gets its turn, however
- * small the limit is.
+ * The latest heartbeat of every member, including this node, and the selection of what to send in
+ * digests and answers. Messages have a limited size, so a digest covers a window that rotates
+ * through the members, and heartbeats are sent in the order of how outdated the receiver is
+ * (Scuttlebutt's depth ordering). Every member is thus covered eventually, however small the limit
+ * is.
  *
- * Only configuration defines members: heartbeats of unknown nodes are ignored.
+ * Gossip never adds members: heartbeats of unknown nodes are ignored.
  */
 export class MemberTable {
   readonly #heartbeats: Heartbeat[];
@@ -367,13 +382,16 @@ export class MemberTable {
     return index;
   }
 
-  /** Continues with a higher generation than the one that others have heard of this node. */
+  /** Moves to a higher generation than the one that other nodes have seen for this node. */
   refute({ generation }: Stamp): void {
     const own = this.of(this.#self);
     this.#heartbeats[this.#self] = { ...own, generation: generation + 1, version: 1 };
   }
 
-  /** The stamp of this node and as many others as fit, continuing where the last digest ended. */
+  /**
+   * Returns the stamp of this node and as many other stamps as fit, continuing where the last
+   * digest ended.
+   */
   digest(): Stamp[] {
     const count = this.#heartbeats.length;
     const stamps: Stamp[] = [stampOf(this.of(this.#self))];
@@ -392,8 +410,9 @@ export class MemberTable {
   }
 
   /**
-   * Compares stamps of another node: the heartbeats that it lacks, and the stamps of those that are
-   * wanted of it, because they are at least `wantedGap` rounds newer than the known ones.
+   * Compares another node's stamps with the table. Returns the heartbeats that the other node is
+   * missing, and the stamps of the heartbeats wanted from it, which are at least `wantedGap` rounds
+   * newer than the known ones.
    */
   compare(stamps: readonly Stamp[], wantedGap = 1): { heartbeats: Heartbeat[]; wanted: Stamp[] } {
     const wants: Gap[] = [];
@@ -409,7 +428,7 @@ export class MemberTable {
         else if (gap >= wantedGap) wants.push({ index, gap });
       }
     }
-    // Requests get at most half of the bytes, so that there is always room for heartbeats.
+    // Wanted stamps get at most half of the bytes, so that there is always room for heartbeats.
     const wanted = this.#mostOutOfDate(wants, this.#bytesMax / 2, stampBytes).map(stampOf);
     const asked = wanted.reduce((sum, stamp) => sum + stampBytes(stamp), 0);
     return {
@@ -418,7 +437,7 @@ export class MemberTable {
     };
   }
 
-  /** The wanted heartbeats that are newer than what the other node has, as far as they fit. */
+  /** Returns the wanted heartbeats that are newer than the other node's, as many as fit. */
   told(wanted: readonly Stamp[]): Heartbeat[] {
     return this.compare(wanted).heartbeats;
   }

@@ -16,7 +16,7 @@ export interface GossipNetOptions {
   readonly duplicateRate?: number;
   /** In whole milliseconds, below LATEST_MS. */
   readonly delayMsMax?: number;
-  /** What each node says of itself; by default that it is idle. */
+  /** The load that each node reports; idle by default. */
   readonly load?: Load;
 }
 
@@ -28,7 +28,7 @@ const DICE_SIDES = 1_000_000;
 
 export class GossipNet {
   readonly nodes: (Gossip | undefined)[] = [];
-  /** Number of messages sent, by node. */
+  /** Number of bytes sent, by node. */
   readonly bytes: Float64Array;
   readonly #options: GossipNetOptions;
   readonly #slots: (() => void)[][] = Array.from({ length: LATEST_MS }, () => []);
@@ -59,7 +59,7 @@ export class GossipNet {
     });
   }
 
-  /** Stops a node without a farewell and without breaking its connections. */
+  /** Stops a node without a leave message and without breaking its connections. */
   silence(index: number): void {
     this.nodes[index] = undefined;
   }
@@ -78,7 +78,7 @@ export class GossipNet {
     this.#cuts.clear();
   }
 
-  /** Calls `atSecond` after each whole second. */
+  /** Advances the clock by `ms`, calling `atSecond` after each whole second. */
   run(ms: number, atSecond = () => {}): void {
     const untilMs = this.nowMs + ms;
     while (this.nowMs < untilMs) {
@@ -87,7 +87,10 @@ export class GossipNet {
     }
   }
 
-  /** Milliseconds until the condition holds, checked every ten; at most `msMax`. */
+  /**
+   * Runs until the condition holds, checking it every 10 ms, for at most `msMax`. Returns the
+   * elapsed milliseconds.
+   */
   until(isSo: () => boolean, msMax: number): number {
     const fromMs = this.nowMs;
     while (!isSo() && this.nowMs - fromMs < msMax) this.run(10);

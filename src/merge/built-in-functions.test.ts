@@ -37,7 +37,7 @@ for (const [name, values, result] of CASES) {
   });
 }
 
-test('what they are not made for they refuse', () => {
+test('built-in functions reject values of the wrong type', () => {
   const refused = [
     ['set-union', '{"a":1}'],
     ['set-union', 'milk'],
@@ -60,7 +60,7 @@ const SHAPES = {
 };
 
 for (const [name, shape] of Object.entries(SHAPES)) {
-  test(`${name}: neither order nor grouping nor repetition changes what comes out`, () => {
+  test(`${name}: order, grouping and repetition do not change the result`, () => {
     const fn = ready(name);
     const sibling = fc.record({
       value: shape.map((value): Uint8Array => Buffer.from(JSON.stringify(value))),
@@ -94,7 +94,7 @@ function mergedAnyhow(fn: MergeFunction, inputs: readonly MergeInput[], dice: re
 type Json = Readonly<Record<string, unknown>>;
 type Written = readonly [value: Json, time: number];
 
-/** What a read returns after concurrent writes. */
+/** Returns what a read returns after these concurrent writes. */
 function shown(...writes: readonly Written[]): Json {
   const inputs = writes.map(([value, time]) => ({ value: bytes(value), time }));
   return parseJson(mergeAll(jsonFields, inputs)) as Json;
@@ -111,7 +111,7 @@ function fieldsOf(value: Json): Json {
 
 const ANN = shown([{ name: 'Ann', town: 'Ulm', age: 7 }, 10]);
 
-test('two who change different fields of what both have read do not undo each other', () => {
+test('concurrent changes to different fields do not undo each other', () => {
   const moved = { ...ANN, town: 'Bonn' };
   const older = { ...ANN, age: 8 };
   const expected = { name: 'Ann', town: 'Bonn', age: 8 };
@@ -119,7 +119,7 @@ test('two who change different fields of what both have read do not undo each ot
   deepEqual(fieldsOf(shown([older, 20], [moved, 21])), expected);
 });
 
-test('of two changes of one field the later stays, and a removal is a change', () => {
+test('the later of two changes to a field wins, and a removal is a change', () => {
   deepEqual(fieldsOf(shown([{ ...ANN, age: 9 }, 20], [{ ...ANN, age: 8 }, 21])).age, 8);
   const { age: _, ...ageless } = ANN;
   deepEqual(fieldsOf(shown([ageless, 21], [{ ...ANN, age: 8 }, 20])), { name: 'Ann', town: 'Ulm' });
@@ -129,12 +129,12 @@ test('of two changes of one field the later stays, and a removal is a change', (
   equal(fieldsOf(shown([{ ...gone, age: 1 }, 30], [gone, 31])).age, 1);
 });
 
-test('without times an object counts as written as a whole', () => {
+test('an object without timestamps counts as written as a whole', () => {
   const whole = { name: 'Ann', town: 'Bonn' };
   deepEqual(fieldsOf(shown([{ ...ANN, age: 8 }, 20], [whole, 21])), { ...whole, age: 8 });
 });
 
-test('nobody writes ahead of his time', () => {
+test('a field timestamp cannot be later than its write', () => {
   const forged = {
     town: 'Rome',
     [AT]: { town: [2 ** 50, digestIn(shown([{ town: 'Rome' }, 1]))] },
@@ -146,7 +146,7 @@ function digestIn(value: Json): unknown {
   return (value[AT] as { town: readonly unknown[] }).town[1];
 }
 
-test('times that are none are refused, with the name of the field', () => {
+test('invalid timestamps are rejected with the field name', () => {
   const odd = [
     1,
     null,
@@ -161,7 +161,7 @@ test('times that are none are refused, with the name of the field', () => {
   throws(() => shown([{ [AT]: { a: [1.5, 2] } }, 1]), /no \[time, digest\] for "a"/);
 });
 
-test('the times are as docs/merge-functions.md draws them', async () => {
+test('timestamps are encoded as in docs/merge-functions.md', async () => {
   const page = await readFile(new URL('../../docs/merge-functions.md', import.meta.url), 'utf8');
   const [, example] = /written at 3619278029008896:\n\n```\n(.*)\n```/.exec(page) ?? [];
   const value = bytes({ name: 'Ann', town: 'Ulm' });
@@ -178,7 +178,7 @@ test('fields may have any name', () => {
 const object = fc.dictionary(fc.constantFrom('a', 'b', 'c'), fc.integer({ min: 0, max: 3 }));
 const written = fc.tuple(object, fc.integer({ min: 1, max: 4 }));
 
-test('what was read and is written back unchanged changes nothing', () => {
+test('writing back an unchanged value changes nothing', () => {
   fc.assert(
     fc.property(fc.array(written, { minLength: 1, maxLength: 4 }), written, (writes, other) => {
       const read = shown(...writes);

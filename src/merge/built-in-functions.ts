@@ -38,7 +38,9 @@ const max: MergeFunction = {
   close: (text) => Buffer.from(text as string),
 };
 
-/** If both texts denote the same number, returns the greater text. */
+/**
+ * Returns the text of the greater number. If both denote the same number, returns the greater text.
+ */
 function greaterNumber(a: string, b: string): string {
   const [x, y] = [numberIn(a), numberIn(b)];
   // `<` and `>` compare numbers and bigints by their values; `===` would also compare their types.
@@ -47,7 +49,7 @@ function greaterNumber(a: string, b: string): string {
   return a > b ? a : b;
 }
 
-/** Integers of any length are exact. */
+/** Parses a number. Integers become bigints, so that long integers stay exact. */
 function numberIn(text: string): number | bigint {
   return INTEGER.test(text) ? BigInt(text) : Number(text);
 }
@@ -56,7 +58,7 @@ export const AT = '$at';
 
 interface Field {
   readonly time: HybridTime;
-  /** Canonical JSON; undefined if the field was removed. */
+  /** The field's value as canonical JSON; undefined if the field was removed. */
   readonly text: string | undefined;
 }
 
@@ -121,8 +123,8 @@ function fieldsIn(value: Uint8Array, time: HybridTime): Fields {
 }
 
 /**
- * A recorded time that is later than the write cannot be genuine, so the time of the write is the
- * upper limit.
+ * Returns the time at which a field last changed. It is capped at the time of the write, because a
+ * later recorded time cannot be genuine.
  */
 function timeOf(stamp: Stamp | undefined, digest: Stamp['digest'], written: HybridTime) {
   const isUnchanged = stamp !== undefined && stamp.digest === digest;

@@ -37,7 +37,7 @@ function tooDeep(): TypeError {
   return new TypeError(`the JSON is nested more than ${JSON_DEPTH_MAX} levels deep`);
 }
 
-/** An integer that no number of JavaScript holds, such as many ids. */
+/** An integer that a JavaScript number cannot represent exactly, such as many ids. */
 class LongInteger {
   readonly digits: string;
 
@@ -46,14 +46,14 @@ class LongInteger {
   }
 }
 
-/** Like parseJson(), but canonicalJson() of the result has all digits of all integers. */
+/** Like parseJson(), but preserves all digits of long integers for canonicalJson(). */
 export function parseExactJson(bytes: Uint8Array): unknown {
   checkDepth(bytes);
   const text = UTF8.decode(bytes);
   return /\d{16}/.test(text) ? JSON.parse(text, withAllDigits) : JSON.parse(text);
 }
 
-/** `context` has the text from which the value was read. */
+/** A JSON.parse reviver that preserves long integers. `context` has the value's source text. */
 function withAllDigits(_name: string, value: unknown, context?: { readonly source?: string }) {
   const source = context?.source ?? '';
   const isLong = typeof value === 'number' && !Number.isSafeInteger(value);
@@ -61,7 +61,8 @@ function withAllDigits(_name: string, value: unknown, context?: { readonly sourc
 }
 
 /**
- * Leaves out fields that are undefined. Throws a TypeError that names a value which is not JSON.
+ * Serializes a value as canonical JSON, omitting undefined fields. Throws a TypeError that names
+ * any value that JSON cannot represent.
  */
 export function canonicalJson(value: unknown): string {
   return serialize(value, 0);

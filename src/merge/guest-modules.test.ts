@@ -1,4 +1,4 @@
-// Tests modules on a real thread, and the time limit on virtual time.
+// Tests user modules on a real thread, and the time limit on virtual time.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -24,7 +24,7 @@ async function modulesIn(t: TestContext, sources: Readonly<Record<string, string
     heapMb: 32,
     loadsUserModules: true,
   });
-  // Timers of the clock let a process end; a test that waits for one must not.
+  // Keeps the process alive, because the clock's timers do not.
   const awake = setInterval(() => undefined, 1_000);
   t.after(async () => {
     clearInterval(awake);
@@ -42,7 +42,7 @@ function shown(merge: GuestMerge): string {
   return merge.kind === 'merged' ? merge.value.toString() : `${merge.kind}: ${merge.why}`;
 }
 
-test('a module in TypeScript merges, and those that fail harm no other', async (t) => {
+test('a TypeScript module merges, and failing modules do not affect others', async (t) => {
   const merge = await modulesIn(t, {
     'union.ts': UNION,
     'throws.js': 'export const merge = () => { throw new Error("no milk"); };',
@@ -122,7 +122,7 @@ function onVirtualTime() {
   return { world, merge, orders };
 }
 
-test('the limit ends a merge, counts from its own begin, and the next loads anew', async () => {
+test('the limit ends a merge, counts from its start, and the next merge reloads', async () => {
   const { world, merge, orders } = onVirtualTime();
   const all = [merge(80), merge(Number.POSITIVE_INFINITY), merge(90), merge(80)];
   deepEqual(await world.settle(Promise.all(all)), [
@@ -139,7 +139,7 @@ test('the limit ends a merge, counts from its own begin, and the next loads anew
   ]);
 });
 
-test('who waits too long for others is answered without a merge', async () => {
+test('a merge that waits too long for others is not started', async () => {
   const { world, merge } = onVirtualTime();
   const endless = Array.from({ length: 20 }, () => merge(Number.POSITIVE_INFINITY));
   const answers = await world.settle(Promise.all([...endless, merge(1)]));

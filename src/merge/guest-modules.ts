@@ -1,7 +1,7 @@
-// Runs merge functions from modules of users, one merge at a time, on the thread for guests and
+// Runs the merge functions of user modules on the user-module thread, one merge at a time and
 // within a time limit. A merge that exceeds the limit may be in an endless loop, so its thread is
-// terminated, and the next merge gets a new one. The time starts when the module is loaded and the
-// merge begins, so a function is not charged for other merges or for the disk.
+// terminated and the next merge gets a new thread. The limit counts from the start of the merge,
+// after the module is loaded, so a function is not charged for other merges or for the disk.
 
 import { hasCode, messageOf } from '../base/errors.ts';
 import type { Clock, Jobs } from '../host/host.ts';
@@ -13,15 +13,15 @@ export type GuestMerge = { readonly kind: 'merged'; readonly value: Buffer } | N
 
 export interface NotMerged {
   /**
-   * `late`: it was terminated at its time limit. `unbegun`: it was not started, because merges
-   * before it took too long.
+   * `failed`: the module or its thread failed. `late`: the merge was terminated at its time limit.
+   * `unbegun`: it was not started, because earlier merges took too long.
    */
   readonly kind: 'failed' | 'late' | 'unbegun';
   readonly why: string;
 }
 
 /**
- * Time limit for starting a thread and importing the module with its dependencies. They need a
+ * Time limit for starting a thread and importing the module with its dependencies, which takes a
  * fraction of it on any machine.
  */
 const LOAD_MS = 10_000;
@@ -30,7 +30,7 @@ const LOAD_MS = 10_000;
  * longer is too slow for reads.
  */
 const TRY_MS = 5_000;
-/** Longest wait for the start of a merge. After it the read returns the siblings instead. */
+/** Maximum time that a merge waits to start. After it the read returns the siblings instead. */
 const WAIT_MS = 1_000;
 
 export class GuestModules {
@@ -38,7 +38,10 @@ export class GuestModules {
   readonly #clock: Clock;
   /** Modules that are loaded on the current thread. */
   readonly #loaded = new Set<string>();
-  /** Resolves, also after a failure, when the last order so far has been carried out. */
+  /**
+   * The tail of the request queue. Resolves when the last queued request has finished, even if it
+   * failed.
+   */
   #lastTurn: Promise<unknown> = Promise.resolve();
 
   constructor({ guests, clock }: { readonly guests: Jobs; readonly clock: Clock }) {
@@ -46,7 +49,10 @@ export class GuestModules {
     this.#clock = clock;
   }
 
-  /** `module` is the URL of a module or the name of a built-in function. Never rejects. */
+  /**
+   * Merges the inputs. `module` is the URL of a module or the name of a built-in function. Never
+   * rejects.
+   */
   merge(module: string, inputs: readonly MergeInput[], limitMs: number): Promise<GuestMerge> {
     const askedMs = this.#clock.monotonicMs();
     return this.#inTurn(async () => {
@@ -90,7 +96,8 @@ export class GuestModules {
   async #within(order: MergeOrder, limitMs: number): Promise<MergeAnswer | NotMerged> {
     let isLate = false;
     const job = this.#guests.start('merge', order);
-    // The answer may have arrived already while this thread was busy. Then it is in time.
+    // The abort is deferred to the end of the event-loop tick, because a response that arrived
+    // while this thread was busy is still in time.
     const abort = () => {
       isLate = true;
       job.abort();
@@ -100,7 +107,7 @@ export class GuestModules {
       return (await job.done) as MergeAnswer;
     } catch (error) {
       if (hasCode(error, 'BAD_MERGE')) return { kind: 'failed', why: error.message };
-      // The thread has ended, and its loaded modules with it.
+      // The thread has exited, so its loaded modules are gone.
       this.#loaded.clear();
       if (isLate) return { kind: 'late', why: `it was not done after ${limitMs} ms` };
       return { kind: 'failed', why: messageOf(error) };
@@ -115,14 +122,14 @@ interface AnswerTo {
   readonly try: MergeAnswer & { readonly kind: 'tried' };
 }
 
-/** Copying between threads turns a Buffer into a Uint8Array. */
+/** Restores a Buffer, because copying between threads turns it into a Uint8Array. */
 function asBuffer({ buffer, byteOffset, byteLength }: Uint8Array): Buffer {
   return Buffer.from(buffer, byteOffset, byteLength);
 }
 
 /**
- * The background job for modules of users. The composition root passes this URL to the thread for
- * guests, which imports the module.
+ * The background job for user modules. The composition root passes this URL to the user-module
+ * thread, which imports it.
  */
 export const MERGE_JOBS: Readonly<Record<string, string>> = {
   merge: new URL('./merge-job.ts', import.meta.url).href,

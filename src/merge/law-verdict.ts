@@ -7,14 +7,14 @@ export type LawVerdict =
   | BrokenLaw
   /** All laws hold, but the function returns `value` for every input and so loses all data. */
   | { readonly kind: 'constant'; readonly value: string }
-  /** The function throws on a recorded value, or accepts no kind of generated values. */
+  /** The function throws on a recorded value, or accepts no family of generated values. */
   | { readonly kind: 'untried'; readonly why: string };
 
 export interface BrokenLaw {
   readonly kind: 'broken';
   readonly law: Law;
   /**
-   * The values a, b and, for the associative law, c. This and the two results are shortened for
+   * The values a, b and, for the associative law, c. They and the two results are shortened for
    * messages.
    */
   readonly values: readonly string[];

@@ -68,7 +68,7 @@ test('not associative: rock, paper, scissors', () => {
   equal(verdict.kind === 'broken' && verdict.values.length, 3);
 });
 
-test('a counter-example is for people, and true', () => {
+test('a counter-example is readable and correct', () => {
   const verdict = verdictOf(((a: number, b: number) => a + b) as never, 'json', ['1', '2']);
   deepEqual(verdict, {
     kind: 'broken',
@@ -94,7 +94,7 @@ test('a law is broken where one side throws and the other does not', () => {
   deepEqual([verdict.left, verdict.right].sort(), ['2', 'an error']);
 });
 
-test('recorded values are all that counts, and each must be taken', () => {
+test('only recorded values count, and each must be accepted', () => {
   const onCarts = ['{"milk":1}', '{"eggs":2}', '{}'];
   const noNegatives = bothCarts((a, b) => Math.max(a, b));
   equal(verdictOf(noNegatives as never, 'json', onCarts).kind, 'lawful');
@@ -105,7 +105,7 @@ test('recorded values are all that counts, and each must be taken', () => {
   match(untaken.why, /\(for milk\)$/);
 });
 
-test('what takes no value is not lawful', () => {
+test('a function that accepts no value is not lawful', () => {
   const verdict = verdictOf((() => {
     throw new Error('never');
   }) as never);
@@ -113,7 +113,7 @@ test('what takes no value is not lawful', () => {
   match(verdict.why, /^never \(for /);
 });
 
-test('what makes the same of all values keeps nothing of them', () => {
+test('a function with a constant result is rejected for losing data', () => {
   const carts = ['{"tags":["a"]}', '{"tags":["b"]}'];
   const nothing = () => ({ items: [] });
   const expected = { kind: 'constant', value: '{"items":[]}' };
@@ -127,7 +127,7 @@ test('what makes the same of all values keeps nothing of them', () => {
 });
 
 for (const [name, fn] of Object.entries(BUILT_IN_FUNCTIONS)) {
-  test(`${name} obeys the laws as a function of a user has to`, () => {
+  test(`${name} satisfies the same laws as user functions`, () => {
     const dice = diceFrom(2);
     const verdict = lawVerdict(fn, sampleFamilies([], dice), dice);
     ok(verdict.kind === 'lawful' && verdict.triedCount > 500, JSON.stringify(verdict));

@@ -12,8 +12,8 @@
 //
 // A function need not accept every value. If it throws on both sides of a law, that law is not
 // checked; if it throws on one side only, the law is broken. It must accept all recorded values. A
-// kind of generated values counts only if the function accepts all of them: a function that is made
-// for objects returns something for most numbers and lists too, but that does not matter.
+// family of generated values counts only if the function accepts all of them, because a function
+// written for objects returns irrelevant results for most numbers and lists too.
 
 import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Clock, Jobs } from '../host/host.ts';
@@ -48,7 +48,7 @@ type Expression = MergeInput | readonly [Expression, Expression];
 
 class Trial {
   count = 0;
-  /** The first value that the function refused, and its error. */
+  /** The first value that the function rejected, and its error. */
   firstRefusal: string | undefined;
   #lastFailure = '';
   readonly #taken = new Set<string>();
@@ -71,7 +71,7 @@ class Trial {
     return false;
   }
 
-  /** The result, if it is the same for all values; otherwise undefined. */
+  /** Returns the function's result if it is the same for all values; otherwise undefined. */
   constant(): string | undefined {
     const [made, ...others] = this.#made;
     const isConstant = made !== undefined && others.length === 0 && this.#taken.size > 1;
@@ -88,7 +88,7 @@ class Trial {
     return { kind: 'broken', law, values: shownValues, left: shown(a), right: shown(b) } as const;
   }
 
-  /** Returns undefined if the function throws. */
+  /** Evaluates an expression. Returns undefined if the function throws. */
   #valueOf(expression: Expression): Uint8Array | undefined {
     try {
       return this.#fn.close(this.#stateOf(expression));
@@ -136,7 +136,7 @@ function latin1(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString('latin1');
 }
 
-/** As text if the bytes are printable UTF-8, otherwise in hexadecimal. */
+/** Formats a value for a message: as text if it is printable UTF-8, otherwise in hexadecimal. */
 function shown(value: Uint8Array | undefined): string {
   if (value === undefined) return 'an error';
   const text = Buffer.from(value).toString('utf8');
@@ -152,7 +152,7 @@ export interface Candidate {
   readonly module: string;
   /** Recorded values, as they were stored. If there are none, values are generated. */
   readonly recorded: readonly Uint8Array[];
-  /** Where the recorded values are, for messages. */
+  /** The source of the recorded values, for messages. */
   readonly recordedIn: string;
   /** Name of the file for recorded values, whether or not it exists. */
   readonly corpusName: string;
@@ -165,13 +165,12 @@ const EQUATIONS: Readonly<Record<BrokenLaw['law'], readonly [string, string]>> =
 };
 
 /**
- * Checks a merge function before it is used. It must satisfy the laws on the values that were
- * recorded beside its module, or on generated ones if there are none. That is no proof, but
- * functions that count, concatenate or prefer their first argument are found.
+ * Checks a merge function before it is used. It must satisfy the laws on the values recorded next
+ * to its module, or on generated values if there are none. This is not a proof, but it catches
+ * functions that count, concatenate or prefer their first argument.
  *
- * Returns how many times a law was checked. Rejects with BAD_MERGE if the module cannot be used,
- * accepts none of the values or loses them all; with UNLAWFUL_MERGE and a counter-example if it
- * breaks a law.
+ * Returns the number of law checks. Rejects with BAD_MERGE if the module is unusable, accepts no
+ * values or returns a constant, and with UNLAWFUL_MERGE and a counter-example if it breaks a law.
  */
 export async function register(
   host: { readonly guests: Jobs; readonly clock: Clock },
@@ -219,17 +218,20 @@ function unlawful(
   return new KvorumError('UNLAWFUL_MERGE', message, fix);
 }
 
-/** Returns a random integer from 0 to 2^32 - 1. */
+/** A random number generator that returns an integer from 0 to 2^32 - 1. */
 export type Dice = () => number;
 
-/** Values that may be merged with each other. `varied`: recorded ones and variations of them. */
+/**
+ * A set of values that may be merged with each other. A `varied` family has recorded values and
+ * variations of them.
+ */
 export interface Family {
   readonly kind: 'recorded' | 'varied' | 'generated';
   readonly values: readonly MergeInput[];
 }
 
 const PER_FAMILY = 12;
-/** Limited because all pairs are checked. */
+/** Maximum number of recorded values, because all pairs are checked. */
 const RECORDED_MAX = 60;
 const VARIED_MAX = 30;
 const WORDS = ['milk', 'eggs', 'bread', 'tea', 'salt', 'Öl', ''];
@@ -248,10 +250,10 @@ export function diceFrom(seed: number): Dice {
 }
 
 /**
- * The values on which the laws are checked. Recorded values are best, because nobody else knows
- * what an application stores; then only they and small variations of them are used. Without any,
- * values of the usual shapes are generated. Each shape is a family of its own, because a function
- * is never asked to merge a number with a list.
+ * Returns the values on which the laws are checked. Recorded values are best, because they show
+ * what the application really stores; if there are any, only they and small variations of them are
+ * used. Otherwise values of common shapes are generated. Each shape is a separate family, because a
+ * function never has to merge a number with a list.
  */
 export function sampleFamilies(recorded: readonly Uint8Array[], dice: Dice): Family[] {
   if (recorded.length > 0) {
@@ -292,7 +294,10 @@ function word(dice: Dice): string {
   return WORDS[dice() % WORDS.length] as string;
 }
 
-/** Never negative: most numbers in objects and lists are prices, amounts or times. */
+/**
+ * Generates a non-negative number, because most numbers in objects and lists are prices, amounts or
+ * times.
+ */
 function count(dice: Dice): number {
   return dice() % 3 === 0 ? (dice() % 2000) / 8 : dice() % 10;
 }
@@ -305,7 +310,7 @@ function scalar(dice: Dice): unknown {
   return [word, count, () => dice() % 2 === 0][dice() % 3]?.(dice);
 }
 
-/** Up to four distinct elements. */
+/** Generates a list of up to four distinct elements. */
 function listOf<T>(dice: Dice, one: (dice: Dice) => T): T[] {
   return [...new Set(Array.from({ length: dice() % 5 }, () => one(dice)))];
 }
@@ -324,7 +329,7 @@ function withVariations(recorded: readonly Uint8Array[], dice: Dice): Uint8Array
   return values;
 }
 
-/** A value of the same shape with other content; undefined if the value is not JSON. */
+/** Returns a value of the same shape with different content; undefined if the value is not JSON. */
 function variationOf(value: Uint8Array, dice: Dice): Uint8Array | undefined {
   try {
     return json(varied(parseJson(value), dice));

@@ -11,14 +11,14 @@
 
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 
-/** A sibling, as a merge sees it. */
+/** A sibling, as input to a merge. */
 export interface MergeInput {
   readonly value: Uint8Array;
   /** Time of the write that stored the value. */
   readonly time: HybridTime;
 }
 
-/** Each method throws if it gets a value that the function is not made for. */
+/** A merge function. Each method throws for a value that the function does not support. */
 export interface MergeFunction {
   /** Whether a read also opens and closes a value that has no siblings. */
   readonly convertsSingleValue?: boolean;
@@ -28,7 +28,7 @@ export interface MergeFunction {
   close(state: unknown): Uint8Array;
 }
 
-/** `inputs` has at least one element. Throws as the function does. */
+/** Merges all inputs, of which there must be at least one. Throws the function's errors. */
 export function mergeAll(fn: MergeFunction, inputs: readonly MergeInput[]): Uint8Array {
   const [first, ...others] = inputs as [MergeInput, ...MergeInput[]];
   let state = fn.open(first);
@@ -36,7 +36,7 @@ export function mergeAll(fn: MergeFunction, inputs: readonly MergeInput[]): Uint
   return fn.close(state);
 }
 
-/** The merge function of a keyspace: a built-in one or a module of a user. */
+/** The merge function of a keyspace: a built-in function or a user module. */
 export interface MergeRule {
   /** As in the configuration: `set-union`, `./cart-merge.ts`. */
   readonly name: string;
@@ -47,7 +47,7 @@ export interface MergeRule {
 }
 
 /**
- * A delay that a read can afford, and a thousand times what merging two shopping carts takes. A
- * function that needs longer is probably in an endless loop.
+ * Default time limit of a merge. A read can afford this delay, and it is a thousand times what
+ * merging two shopping carts takes. A function that needs longer is probably in an endless loop.
  */
 export const LIMIT_MS_DEFAULT = 100;

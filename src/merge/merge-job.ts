@@ -10,13 +10,10 @@ import { type MergeFunction, type MergeInput, mergeAll } from './merge-function.
 import type { MergeAnswer, MergeOrder } from './merge-messages.ts';
 import { badMerge, functionOf } from './module-function.ts';
 
-/** Fixed, so that every node checks the same values and refuses the same functions. */
+/** The seed is fixed, so that every node checks the same values and rejects the same functions. */
 const SEED = 1;
 
-/**
- * Loaded functions by URL or name. A module that could not be loaded is not kept, so it is loaded
- * again.
- */
+/** Loaded functions by URL or name. Failed loads are not cached, so they are retried. */
 const functions = new Map(Object.entries(BUILT_IN_FUNCTIONS));
 
 /** Rejects with BAD_MERGE if the module cannot be used. */

@@ -3,7 +3,9 @@
 import type { LawVerdict } from './law-verdict.ts';
 import type { MergeInput } from './merge-function.ts';
 
-/** `module` is the URL of a module or the name of a built-in function. */
+/**
+ * A request to the merge job. `module` is the URL of a module or the name of a built-in function.
+ */
 export type MergeOrder =
   | { readonly kind: 'load'; readonly module: string }
   | { readonly kind: 'merge'; readonly module: string; readonly inputs: readonly MergeInput[] }

@@ -1,4 +1,4 @@
-// Tests, on virtual time, how often many reads of few keys use the thread for guests.
+// Tests, on virtual time, how often many reads of few keys use the user-module thread.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { MergeCache, Merger, type Merging } from './merger.ts';
 
 const LIMIT_MS = 100;
 
-/** A merge of siblings that contain the word `loop` never ends. */
+/** A test harness in which a merge of siblings that contain the word `loop` never ends. */
 class Bench {
   readonly world = new SimWorld(1);
   readonly merger: Merger;
@@ -39,7 +39,7 @@ class Bench {
   }
 }
 
-test('siblings are merged once, however many read them at once and later', async () => {
+test('siblings are merged once, for any number of concurrent and later reads', async () => {
   const bench = new Bench();
   const all = Array.from({ length: 50 }, () => bench.merge('cart', 7));
   for (const each of await bench.world.settle(Promise.all(all))) equal(each.kind, 'merged');
@@ -50,7 +50,7 @@ test('siblings are merged once, however many read them at once and later', async
   deepEqual(bench.merger.counters, { merged: 52, failed: 0, late: 0 });
 });
 
-test('a key whose merge loops does not keep the thread from others', async () => {
+test('a key whose merge loops does not block the thread for other keys', async () => {
   const bench = new Bench();
   const read = () => bench.world.settle(bench.merge('loop', 1));
   const late = await bench.world.settle(
@@ -70,7 +70,7 @@ const MERGED: GuestMerge = { kind: 'merged', value: Buffer.from('ab') };
 const FAILED: GuestMerge = { kind: 'failed', why: 'no milk' };
 const UNBEGUN: GuestMerge = { kind: 'unbegun', why: 'others' };
 
-test('who asks while it is made gets the same; then it is known for ever', async () => {
+test('a pending merge is shared, and its result is cached without expiry', async () => {
   const cache = new MergeCache();
   const making = cache.keep('1:1 2:1', Promise.resolve(MERGED), () => 0);
   deepEqual(await cache.get('1:1 2:1', 0), MERGED);
@@ -79,7 +79,7 @@ test('who asks while it is made gets the same; then it is known for ever', async
   equal(cache.get('1:1', 0), undefined);
 });
 
-test('a failure is known for seconds, and what was not begun never', async () => {
+test('a failure is cached for seconds, and an unstarted merge not at all', async () => {
   const cache = new MergeCache();
   await cache.keep('a', Promise.resolve(FAILED), () => 1_000);
   equal(cache.get('a', 5_999), FAILED);
@@ -88,7 +88,7 @@ test('a failure is known for seconds, and what was not begun never', async () =>
   equal(cache.get('b', 0), undefined);
 });
 
-test('it keeps some megabytes: what was made longest ago goes first', async () => {
+test('the cache holds a few megabytes and evicts the oldest result first', async () => {
   const cache = new MergeCache();
   const large: GuestMerge = { kind: 'merged', value: Buffer.alloc(3 * 1024 * 1024) };
   for (const name of ['a', 'b', 'c']) await cache.keep(name, Promise.resolve(large), () => 0);

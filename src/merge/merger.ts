@@ -1,7 +1,7 @@
 // Merges siblings for the reads that this node coordinates, with the merge function of their
 // keyspace. Built-in functions merge small inputs synchronously, which is faster than a message to
-// another thread. Large inputs, and all inputs of modules of users, are merged on the thread for
-// guests within a time limit, and the results are cached.
+// another thread. Large inputs, and all inputs of user modules, are merged on the user-module
+// thread within a time limit, and the results are cached.
 //
 // A failure loses no data: the read returns the siblings and the reason. It is counted, and logged
 // at most once a second.
@@ -24,9 +24,9 @@ export interface MergerParts {
 /** Number of merges by their outcome. */
 export interface MergeCounters {
   merged: number;
-  /** The function threw or returned an invalid value. */
+  /** Number of merges in which the function threw or returned an invalid value. */
   failed: number;
-  /** The merge was terminated at its time limit, or waited too long to start. */
+  /** Number of merges that were terminated at their time limit or waited too long to start. */
   late: number;
 }
 
@@ -40,11 +40,11 @@ export interface MergeTask {
   readonly inputs: readonly MergeInput[];
   /** Dots of the siblings, in the same order. */
   readonly dots: readonly Dot[];
-  /** Longest permitted result. */
+  /** Maximum size of the result. */
   readonly bytesMax: number;
   /** Name of the keyspace, for the log. */
   readonly keyspace: string;
-  /** For the log. */
+  /** The key, for the log. */
   readonly key: Buffer;
 }
 
@@ -57,8 +57,8 @@ const ON_THE_SPOT_BYTES_MAX = 32 * 1024;
 const BUILT_IN_LIMIT_MS = 1_000;
 const LOG_PAUSE_MS = 1_000;
 /**
- * The error message of a module may contain a whole value, but must fit into the header of an HTTP
- * response.
+ * Maximum length of a failure reason. A module's error message may contain a whole value, but must
+ * fit into an HTTP response header.
  */
 const WHY_CHARACTERS_MAX = 300;
 const KEY_CHARACTERS_MAX = 100;
@@ -83,8 +83,8 @@ export class Merger {
   }
 
   /**
-   * Converts such a value. Resolves with undefined if the function fails; the stored value is then
-   * returned to the reader. Never throws or rejects.
+   * Converts a value without siblings. Resolves with undefined if the function fails; the stored
+   * value is then returned to the reader. Never throws or rejects.
    */
   convertSingleValue(task: MergeTask): MaybePromise<Buffer | undefined> {
     return thenOrNow(this.#run(task), (each) => (each.kind === 'merged' ? each.value : undefined));
@@ -103,7 +103,7 @@ export class Merger {
     return this.#runCached(task, name, BUILT_IN_LIMIT_MS);
   }
 
-  /** Merges on the thread for guests, unless the result is cached. */
+  /** Merges on the user-module thread, unless the result is cached. */
   #runCached(
     { inputs, dots }: MergeTask,
     module: string,
@@ -155,13 +155,14 @@ function mergedByBuiltIn(name: string, inputs: readonly MergeInput[]): GuestMerg
 }
 
 /**
- * Limit of the cached results: hundreds of shopping carts of a few KB, or the largest object twice.
+ * Maximum total size of cached results: hundreds of shopping carts of a few KB, or twice the
+ * largest object.
  */
 const BYTES_MAX = 8 * 1024 * 1024;
 const ENTRIES_MAX = 4_096;
 /**
- * How long a failure is cached. The function may have been late only because the machine was busy,
- * so it is tried again.
+ * How long a failure is cached. The merge is retried afterwards, because it may have timed out only
+ * on a busy machine.
  */
 const FAILURE_MS = 5_000;
 
@@ -172,14 +173,13 @@ interface Remembered {
 }
 
 /**
- * A cache of merges that ran on the thread for guests. A dot identifies one value forever, so the
+ * A cache of merges that ran on the user-module thread. A dot identifies one value forever, so the
  * same dots always give the same result and are merged only once; reads that arrive during a merge
- * wait for it. Failures are cached too, which is the main purpose: otherwise one key whose siblings
- * put a function into an endless loop would, if it is read again and again, block the thread for
- * all others.
+ * wait for it. The main purpose is to cache failures. Otherwise repeated reads of one key whose
+ * siblings send a function into an endless loop would block the thread for all other keys.
  */
 export class MergeCache {
-  /** By the dots of the siblings, oldest merge first. */
+  /** Maps the dots of the siblings to their merge, oldest first. */
   readonly #known = new Map<string, Remembered>();
   #bytes = 0;
 

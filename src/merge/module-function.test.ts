@@ -9,14 +9,14 @@ function merged(exported: Readonly<Record<string, unknown>>, ...values: readonly
   return Buffer.from(mergeAll(functionOf(exported), inputs)).toString();
 }
 
-test('bytes or a string come from a function on bytes', () => {
+test('a function on bytes may return bytes or a string', () => {
   const longer = (a: Uint8Array, b: Uint8Array) => (a.length >= b.length ? a : b);
   equal(merged({ merge: longer }, 'a', 'bbb', 'cc'), 'bbb');
   const text = (a: Uint8Array, b: Uint8Array) => `${Buffer.from(a)}|${Buffer.from(b)}`;
   equal(merged({ merge: text, values: 'bytes' }, 'ä', 'b', 'c'), 'ä|b|c');
 });
 
-test('JSON goes in and comes out, its fields in order', () => {
+test('a JSON function gets parsed values, and its result has sorted fields', () => {
   const merge = (a: object, b: object) => ({ ...b, ...a });
   equal(
     merged({ merge, values: 'json' }, '{"z": 1}', '{"a": 2}', '{"m": 3}'),
@@ -24,7 +24,7 @@ test('JSON goes in and comes out, its fields in order', () => {
   );
 });
 
-test('a module without a usable function is refused in words', () => {
+test('a module without a usable function is rejected with an explanation', () => {
   const cases: readonly [exported: Readonly<Record<string, unknown>>, says: RegExp][] = [
     [{}, /no function "merge" is exported: it exports nothing/],
     [{ default: () => 1, max: 2 }, /it exports default, max/],
@@ -43,7 +43,7 @@ test('a module without a usable function is refused in words', () => {
   }
 });
 
-test('what is no value is refused, never stored as {} or null', () => {
+test('a result that is not a value is rejected, never stored as {} or null', () => {
   const results = [
     undefined,
     new Set(['milk']),

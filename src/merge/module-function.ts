@@ -1,5 +1,5 @@
-// Makes a merge function of a user's module. The module exports `merge(a, b)`, and may declare the
-// type of its arguments and result:
+// Adapts a user module to the MergeFunction interface. The module exports `merge(a, b)`, and may
+// declare the type of its arguments and result:
 //
 //   export const values = 'bytes';   Uint8Array (the default); the result may also be a string
 //   export const values = 'json';    the value as JSON.parse returns it
@@ -13,7 +13,7 @@ import type { MergeFunction } from './merge-function.ts';
 
 type Merge = (a: unknown, b: unknown) => unknown;
 
-/** `exported` has the exports of the module by name. Throws BAD_MERGE. */
+/** Creates a merge function from a module's exports. Throws BAD_MERGE. */
 export function functionOf(exported: Readonly<Record<string, unknown>>): MergeFunction {
   // Node.js finds only some of the names that a CommonJS module exports; `default` has them all.
   const { merge, values = 'bytes' } = { ...Object(exported.default), ...exported };

@@ -1,6 +1,6 @@
-// What a node does for backups of its cluster: it reads slots from a quorum, and writes back what a
-// backup has. Clients go first: this pauses while the node refuses requests, and rests as long as
-// it has worked.
+// The node's side of cluster backups: it reads slots from a quorum, and restores the contents of a
+// backup. Clients have priority: this work pauses while the node rejects requests, and idles for as
+// long as it has worked.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
@@ -17,13 +17,13 @@ import {
 } from '../replication/scan/restorer.ts';
 import type { Ask } from '../replication/tombstone-gc/purge-round.ts';
 
-/** Pause while this node refuses requests of clients. */
+/** Length of a pause while this node is rejecting client requests. */
 const REST_MS = 200;
 
 export interface BackupSurvey {
-  /** A hybrid time, for a restore that begins here. */
+  /** A hybrid timestamp for a restore that starts now. */
   readonly time: number;
-  /** See QuorumCopies.digests(). */
+  /** The slot digests; see QuorumCopies.digests(). */
   readonly digests: Buffer;
 }
 
@@ -39,21 +39,21 @@ export class Backup {
   }
 
   /**
-   * Tells what tells a slot apart from its backup. The questions bring `time` to all nodes, so
-   * whatever is written after the answer is later.
+   * Returns the digests that show which slots differ from a backup. The requests propagate `time`
+   * to all nodes, so anything written after the response has a later timestamp.
    */
   async survey(keyspace: KeyspaceNumber): Promise<BackupSurvey> {
     const time = this.#context.replica.nextTime();
     return { time, digests: await this.#copies.digests(keyspace) };
   }
 
-  /** Rejects as QuorumCopies.page(). */
+  /** Reads one page of a backup. Rejects with the errors of QuorumCopies.page(). */
   async copies(request: CopiesRequest): Promise<CopiesPage> {
     await this.#whenCalm();
     return await this.#copies.page(request);
   }
 
-  /** Rejects as Restorer.restore(). */
+  /** Restores one page of a backup. Rejects with the errors of Restorer.restore(). */
   async restore(order: RestoreOrder): Promise<Restored> {
     await this.#whenCalm();
     return await this.#restorer.restore(order);

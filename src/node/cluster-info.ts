@@ -1,5 +1,5 @@
-// Describes the cluster to clients and operators: which node to ask for a slot, and the state of
-// each member. Everything is derived from the cluster map.
+// Describes the cluster to clients and operators: which node to contact for a slot, and the state
+// of each member. Everything is derived from the cluster map.
 
 import {
   type ClusterUuid,
@@ -82,8 +82,8 @@ export class LiveClusterInfo implements ClusterInfo {
 }
 
 /**
- * Returns the node that a client should ask: the first live node that can coordinate requests for
- * the slot, preferably in the data center of this node. The member `without` counts as down.
+ * Returns the node that a client should contact: the first live node that can coordinate requests
+ * for the slot, preferably in the data center of this node. The member `without` counts as down.
  */
 export function contactOf(
   map: ClusterMap,
@@ -98,7 +98,7 @@ export function contactOf(
   return members.find((member) => isNear(member) && isUp(member)) ?? members.find(isUp);
 }
 
-/** Returns the ring as clients see it: ranges of slots, each with the node to ask. */
+/** Returns the ring as clients see it: slot ranges, each with the node to contact. */
 function ownedRanges(map: ClusterMap, without?: MemberIndex): OwnedRange[] {
   const keyspace = map.topology.keyspaces[0] as Keyspace;
   const ranges: OwnedRange[] = [];

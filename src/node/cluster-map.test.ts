@@ -19,7 +19,7 @@ const PLAIN: Keyspace = { ...CARTS, name: '2' };
 const LAST: Keyspace = { ...CARTS, number: 253 as KeyspaceNumber, name: 'last' };
 const MERGE = { name: './a.ts', module: 'file:///here/a.ts', limitMs: 100 };
 
-/** The stamps in a digest of a node, as the receiver decodes them. */
+/** Returns the stamps in a node's gossip digest, as the receiver decodes them. */
 function told(keyspaces: readonly Keyspace[]): readonly Stamp[] {
   const w = new ByteWriter(64);
   const { stamps } = new KeyspaceFingerprints(keyspaces);
@@ -61,7 +61,7 @@ test('both nodes detect keyspaces that they configure differently', () => {
   }
 });
 
-test('a keyspace that is linearizable on one node overrules what the others have', () => {
+test('a keyspace that is linearizable on one node overrules the other definitions', () => {
   const linearizable = { ...CARTS, isLinearizable: true };
   for (const weaker of [[CARTS], []]) {
     const prints = new KeyspaceFingerprints([...BOTH, ...weaker]);
@@ -89,7 +89,7 @@ test('nodes without fingerprints ignore them and cause no warning', () => {
   deepEqual(prints.differing(1), []);
 });
 
-test('keyspaces with too few hosts for their copies are named', () => {
+test('warnings name the keyspaces that have too few hosts for their replicas', () => {
   const said = (configured: Keyspace[], hosts: number) => {
     const keyspaces = configured.map((each) => cappedTo(each, hosts, ['dc1']));
     return copyWarnings({ configured, keyspaces }).map(({ message }) => message.split(':')[0]);

@@ -37,9 +37,11 @@ export interface ClusterMapOptions {
   readonly preset: GossipPreset;
 }
 
-/** No clock is as far ahead of others as that, by which a lost member may have been numbered. */
+/**
+ * A margin larger than any clock skew from which a lost member's incarnation may have been derived.
+ */
 const YEAR_S = 365 * 86_400;
-/** Nodes that are started by one command differ by less. */
+/** Nodes that are launched by one command start within this time of each other. */
 const START_MS = 2_000;
 
 export class ClusterMap implements ClusterView {
@@ -47,25 +49,28 @@ export class ClusterMap implements ClusterView {
   readonly self: MemberIndex;
   readonly clusterTag: number;
   readonly selfNumber: number;
-  /** As in the topology, but with the present addresses of members that have moved since. */
+  /**
+   * The members of the topology, with the current addresses of those whose address has changed
+   * since.
+   */
   members: readonly ClusterMember[];
   isSettled = false;
-  /** The latest epoch that another node spoke of. */
+  /** The highest epoch that another node has reported. */
   heardEpoch = 0;
   readonly gossip: Gossip;
   readonly time: CommonTime;
   readonly fingerprints: KeyspaceFingerprints;
   /** When this node started, by the monotonic clock. */
   readonly startMs: number;
-  /** Maps each lost member that still runs to the time of its last message. */
+  /** Maps each lost member that is still running to the time of its last message. */
   readonly lostHeardMs = new Map<MemberIndex, number>();
   readonly clock: Clock;
   readonly #byAddress = new Map<Address, MemberIndex>();
   readonly #moved = new Map<MemberIndex, Moved>();
   readonly #byNumber = new Map<number, MemberIndex>();
-  /** Node numbers, by member. */
+  /** Node numbers, by member index. */
   #numbers: readonly number[] = [];
-  /** Members that have left for good, lost ones among them. */
+  /** Members that have left permanently, including lost members. */
   #absent: ReadonlySet<MemberIndex> = new Set();
 
   /** Throws BAD_OPTION if `self` is not a member. */
@@ -102,7 +107,7 @@ export class ClusterMap implements ClusterView {
     return !this.isSettled || this.heardEpoch > this.epoch;
   }
 
-  /** Routes by another topology from here on. Members have the same index in it. */
+  /** Switches routing to a new topology. Existing members keep their indexes in it. */
   take(topology: PlacedTopology): void {
     this.isSettled = false;
     this.gossip.isAwaited = true;
@@ -145,21 +150,21 @@ export class ClusterMap implements ClusterView {
     this.time.expect(members.length - this.#absent.size);
   }
 
-  /** Members that take part: all but those that have left for good. */
+  /** The active members: all except those that have left permanently. */
   get present(): MemberIndex[] {
     return [...this.members.keys()].filter((member) => !this.#absent.has(member));
   }
 
-  /** An incarnation that no member has reached. */
+  /** An incarnation number that no member has reached yet. */
   get beyondIncarnation(): number {
     const nowS = Math.floor((this.wallMs() - INCARNATION_EPOCH_MS) / 1000);
     return Math.max(0, nowS) + YEAR_S;
   }
 
-  /** Covers all that members wrote which have left for good. */
+  /** Returns a version vector that covers all writes of the members that have left permanently. */
   formerWrites(): VersionVector {
     const former = [...this.#absent].map((index): VectorEntry => {
-      // An earlier release agreed on none for lost members.
+      // Topologies from the previous release have no last incarnation for lost members.
       const { lastIncarnation = this.beyondIncarnation } = this.members[index] as ClusterMember;
       const actor = actorOf(this.nodeNumber(index), lastIncarnation + 1);
       return { actor, counter: 0, isClosed: true };
@@ -248,7 +253,7 @@ export class ClusterMap implements ClusterView {
     return this.topology.isAway(member);
   }
 
-  /** Whether the member was away, and what it sends with this epoch comes from before. */
+  /** Whether a message with this epoch predates the time at which the member was marked as away. */
   isOutdated(member: MemberIndex, epoch: number): boolean {
     return epoch < (this.members[member]?.awayIn ?? 0);
   }
@@ -262,12 +267,12 @@ export class ClusterMap implements ClusterView {
     return !this.isAlive(member) && detector.isUnknown(member, this.clock.monotonicMs());
   }
 
-  /** Whether an operator has declared the member dead: nothing that it says counts any more. */
+  /** Whether an operator has declared the member dead, in which case its messages are ignored. */
   isLost(member: MemberIndex): boolean {
     return this.#absent.has(member) && this.members[member]?.membership === 'lost';
   }
 
-  /** Records that a lost member runs. What it says does not count. */
+  /** Records that a lost member is still running. Its messages are still ignored. */
   heardLost(member: MemberIndex): void {
     this.lostHeardMs.set(member, this.clock.monotonicMs());
   }
@@ -310,7 +315,7 @@ export class ClusterMap implements ClusterView {
     return this.#byNumber.get(number);
   }
 
-  /** The first live primary; undefined if all of them are down. */
+  /** Returns the first live primary, or undefined if all primaries are down. */
   leader(keyspace: Keyspace, slot: Slot): MemberIndex | undefined {
     return this.primaries(keyspace, slot).find((member) => this.isAlive(member));
   }
@@ -321,7 +326,9 @@ export class ClusterMap implements ClusterView {
 }
 
 interface Moved {
-  /** Its peer address in the topology then; another one there is later news. */
+  /**
+   * The member's peer address in the topology at the time. A different one there is more recent.
+   */
   readonly from: Address;
   readonly to: Partial<Addresses>;
 }

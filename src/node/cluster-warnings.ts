@@ -9,9 +9,11 @@ import type { ClusterMap } from './cluster-map.ts';
 import { isClockOff } from './common-time.ts';
 import type { ClusterWarning, MemberStatus } from './status.ts';
 
-/** Nodes that start together have compared their copies by then. */
+/** Nodes that start together have compared their replicas within this time. */
 const FIRST_COMPARISON_MS = 10_000;
-/** For how long operators are told of a lost member that was heard. It calls more often. */
+/**
+ * How long a message from a lost member causes a warning. Such a member sends more often than this.
+ */
 const STRAY_MS = 30_000;
 
 export function clusterWarnings(map: ClusterMap): ClusterWarning[] {
@@ -31,7 +33,7 @@ function redundancyWarnings(map: ClusterMap): ClusterWarning[] {
   const short = copyWarnings(topology);
   const hasFormerMembers = map.present.length < members.length;
   const warnings = hasFormerMembers ? short.map(asGivenUp) : [];
-  // A node that has always been alone is meant to be. Status says that it has the only copy.
+  // A node that has always been alone gets no warning; status reports that it has the only replica.
   if (!hasFormerMembers && members.length > 1) warnings.push(...short);
   for (const index of topology.slotHolders.filter((member) => map.isLost(member))) {
     const name = map.nameOf(index);
@@ -42,7 +44,7 @@ function redundancyWarnings(map: ClusterMap): ClusterWarning[] {
   return warnings;
 }
 
-/** Slots that move and the empty replicas of a new cluster are rebuilt without a warning. */
+/** Warns of rebuilding nodes, except during slot migration and in a newly started cluster. */
 function rebuildWarnings(map: ClusterMap): ClusterWarning[] {
   const isNew = map.clock.monotonicMs() - map.startMs < FIRST_COMPARISON_MS;
   if (map.topology.placement.moving !== undefined || (isNew && map.startedTogether())) return [];
@@ -73,7 +75,9 @@ function warningsOf(known: Known): ClusterWarning[] {
   return [...clocks, ...numbers.map((number) => keyspaceWarning(known, number))];
 }
 
-/** It hears nobody, so all that it can say itself is that the others seem down. */
+/**
+ * Warns of a lost member that still runs. It receives nothing, so it only sees the others as down.
+ */
 function strayWarning(name: string): ClusterWarning {
   const fix = 'stop it and keep its directory, or let it join under another name with a new --data';
   const message = `${name} runs, but was declared lost, and nobody listens to it: ${fix}`;
@@ -100,7 +104,7 @@ function keyspaceWarning({ self, members, keyspaces }: Known, number: number): C
 
 type Copies = Pick<PlacedTopology, 'configured' | 'keyspaces'>;
 
-/** By the name of the keyspace: how many copies it lacks, because no two stand on one host. */
+/** Maps each keyspace name to the number of replicas it is missing because of too few hosts. */
 export function copiesMissing({ configured, keyspaces }: Copies): Map<string, number> {
   const named = configured.filter((keyspace) => !isPlainDatabase(keyspace));
   return new Map(
@@ -108,7 +112,7 @@ export function copiesMissing({ configured, keyspaces }: Copies): Map<string, nu
   );
 }
 
-/** All keys are served, but from fewer copies than wanted. */
+/** Warns of keyspaces that are fully served, but with fewer replicas than configured. */
 export function copyWarnings(topology: Copies): ClusterWarning[] {
   const missing = copiesMissing(topology);
   const short = topology.configured.filter(({ name }) => (missing.get(name) ?? 0) > 0);
@@ -121,7 +125,9 @@ export function copyWarnings(topology: Copies): ClusterWarning[] {
   });
 }
 
-/** Copies that are missing after members have left are a fault, not a choice of size. */
+/**
+ * Escalates a warning: replicas that are missing after members have left are a fault, not a choice.
+ */
 function asGivenUp(warning: ClusterWarning): ClusterWarning {
   return { ...warning, kind: 'copies-given-up' };
 }

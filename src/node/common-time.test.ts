@@ -6,9 +6,7 @@ import { CommonTime, isClockOff } from './common-time.ts';
 const HOUR_MS = 3_600_000;
 const TRUE_MS = 1_700_000_000_000;
 
-/**
- * A node in a cluster. `off` is the error of each clock, beginning with that of the node itself.
- */
+/** A node in a cluster. `off` holds the error of each clock, beginning with the node's own. */
 class Observer {
   nowMs = 5_000;
   readonly off: number[];
@@ -20,7 +18,10 @@ class Observer {
     this.time = new CommonTime(clock as Clock, off.length);
   }
 
-  /** Digests from these members, or from all others, arrive after `delayMs`, while time passes. */
+  /**
+   * Delivers digests from these members (by default all others), delayed by `delayMs`, and advances
+   * time.
+   */
   hear(members = this.off.map((_, index) => index).slice(1), delayMs = 1): this {
     for (const member of members) this.time.heard(member, this.#clockOf(member) - delayMs);
     this.nowMs += 250;
@@ -51,7 +52,7 @@ test('a minority of clocks never puts the time of the majority ahead', () => {
   equal(aheadSeconds(alone), 0, 'the clocks of silent members continue to count');
 });
 
-test('one wrong clock is outvoted, and of two the earlier one counts', () => {
+test('one wrong clock is outvoted, and of two clocks the earlier counts', () => {
   const cases: [off: number[], aheadSeconds: number][] = [
     [[HOUR_MS], 3_600],
     [[0, 0, HOUR_MS], 0],
@@ -73,7 +74,7 @@ test('a clock that is slightly off is used unchanged', () => {
   equal(node.time.wallMs(), TRUE_MS + node.nowMs + 1_500);
 });
 
-test('the common time survives a jump of our own clock while no other node is heard', () => {
+test('cluster time survives a jump of the local clock while no peer is reachable', () => {
   const node = new Observer(0, 0, 0).hear();
   node.off[0] = HOUR_MS;
   equal(node.aheadSeconds, 0);
@@ -113,7 +114,7 @@ test('expired data is not erased before a majority of clocks is known', () => {
   equal(node.aheadSeconds, 0);
 });
 
-test('a clock that was set right does not form a majority with the next wrong clock', () => {
+test('a corrected clock does not form a majority with the next wrong clock', () => {
   const observer = new Observer(0, HOUR_MS, 0).hear();
   observer.off[1] = 0;
   for (let round = 0; round < 3; round++) observer.hear();
@@ -121,7 +122,7 @@ test('a clock that was set right does not form a majority with the next wrong cl
   equal(observer.hear().aheadSeconds, 0);
 });
 
-test('digests that were held up are not taken for a step back', () => {
+test('delayed digests are not mistaken for a clock that was set back', () => {
   const observer = new Observer(0, 0, 0).hear();
   for (let delayMs = 60_000; delayMs > 10_000; delayMs -= 1_000) {
     equal(observer.hear(undefined, delayMs).aheadSeconds, 0);

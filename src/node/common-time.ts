@@ -1,20 +1,20 @@
-// The time according to the clocks of the whole cluster, so that one wrong clock does not expire
-// keys that are still alive.
+// Cluster time: the time according to the clocks of the whole cluster, so that one wrong clock does
+// not expire keys that are still live.
 //
 // Every gossip digest contains the wall clock of its sender. The difference between that clock and
-// our monotonic clock is best estimated from the digest that arrived fastest. The common time is
-// the median of all clocks, including our own. With an even number of clocks it is the earlier of
-// the two in the middle, because a key that lives too long does less harm than one that expires too
+// our monotonic clock is best estimated from the digest that arrived fastest. Cluster time is the
+// median of all clocks, including our own. With an even number of clocks it is the earlier of the
+// two in the middle, because a key that lives too long does less harm than one that expires too
 // early. In a cluster of two nodes, the slower clock therefore counts.
 //
-// As long as our own clock is close to the median, it is used as it is. Otherwise the median is
-// carried on by our monotonic clock, which does not jump with our wall clock and continues while we
-// hear no other node.
+// As long as our own clock is close to the median, it is used unchanged. Otherwise the median is
+// extrapolated with our monotonic clock, which does not jump with our wall clock and keeps running
+// while no other node is reachable.
 
 import type { Clock } from '../host/host.ts';
 
 /**
- * Tolerated error: NTP keeps clocks within milliseconds, but a digest may take a second if busy.
+ * Tolerated clock error. NTP keeps clocks within milliseconds, but a digest may be a second late.
  */
 const OFF_MS = 3_000;
 
@@ -25,21 +25,24 @@ const DRIFT = 500e-6;
 const WINDOW_MS = 10_000;
 
 /**
- * Digests that lag behind the estimate by more than a window, and by the same amount within
- * STEP_SPREAD_MS, for STEP_PROOF_MS show that the sender's clock was set back. Digests that were
- * merely held up arrive together, and each lags by another amount.
+ * A sender's clock counts as set back if, for STEP_PROOF_MS, its digests lag behind the estimate by
+ * more than a window and by the same amount (within STEP_SPREAD_MS). Digests that were merely
+ * delayed arrive together, and each lags by a different amount.
  */
 const STEP_SPREAD_MS = 200;
 const STEP_PROOF_MS = 500;
 
 /** The wall clock of a member minus our monotonic clock, in milliseconds. */
 interface Reading {
-  /** Greatest value, from the fastest digest, in this window and in the previous one. */
+  /**
+   * The greatest offset, which comes from the fastest digest, in this window and in the previous
+   * one.
+   */
   most: number;
   mostBefore: number;
   windowStartMs: number;
   heardMs: number;
-  /** The first of the latest digests that all suggest the same step back. */
+  /** The first of the recent digests that all suggest the same backward step. */
   stepBack?: { readonly offset: number; readonly heardMs: number } | undefined;
 }
 
@@ -56,7 +59,7 @@ export class CommonTime {
     this.#memberCount = memberCount;
   }
 
-  /** Sets of how many clocks a majority must be known before anything is erased. */
+  /** Sets the number of clocks, of which a majority must be known before anything is erased. */
   expect(memberCount: number): void {
     this.#memberCount = memberCount;
   }
@@ -85,7 +88,7 @@ export class CommonTime {
     this.#latest = sorted[middle];
   }
 
-  /** Milliseconds since 1970: our own clock, or the common time if our clock is clearly wrong. */
+  /** Returns Unix milliseconds: our own clock, or cluster time if our clock is clearly wrong. */
   wallMs(): number {
     const wallMs = this.#clock.wallMs();
     if (this.#latest === undefined) return wallMs;
@@ -98,8 +101,8 @@ export class CommonTime {
   }
 
   /**
-   * The time for decisions that cannot be undone: data that had expired by then may be erased. It
-   * is 0, so nothing may be erased, until a majority of clocks is known.
+   * Returns the time for irreversible decisions: data that had expired by then may be erased. It is
+   * 0, so nothing may be erased, until a majority of clocks is known.
    */
   erasableMs(): number {
     const hasMajority = 2 * (this.#readings.size + 1) > this.#memberCount;
@@ -107,8 +110,9 @@ export class CommonTime {
   }
 
   /**
-   * The latest time that the clocks of a majority of all members have reached. Unlike the median of
-   * the known clocks, it is never ahead because of a minority. It is 0 if too few are known.
+   * Returns the latest time that the clocks of a majority of all members have reached. Unlike the
+   * median of the known clocks, it is never ahead because of a minority. It is 0 if too few are
+   * known.
    */
   majorityMs(): number {
     const nowMs = this.#clock.monotonicMs();
@@ -119,8 +123,9 @@ export class CommonTime {
   }
 
   /**
-   * Milliseconds by which the clock of `member`, by default our own, is ahead of the common time;
-   * negative if it is behind. Undefined if the member has not been heard.
+   * Returns the milliseconds by which the clock of `member` (by default our own) is ahead of
+   * cluster time; negative if it is behind. Returns undefined if no digest of the member has
+   * arrived.
    */
   aheadMs(member?: number): number | undefined {
     const own = this.#clock.wallMs() - this.#clock.monotonicMs();
@@ -137,13 +142,13 @@ export class CommonTime {
   }
 }
 
-/** Whether a clock deviates so much from the common time that an operator should know. */
+/** Whether a clock deviates from cluster time by enough to warn an operator. */
 export function isClockOff(aheadMs: number | undefined): boolean {
   return aheadMs !== undefined && Math.abs(aheadMs) > OFF_MS;
 }
 
 /**
- * Forgets the readings from before a step back. Otherwise a clock that was corrected would keep its
+ * Discards the readings from before a backward step. Otherwise a corrected clock would keep its
  * wrong vote for two windows, and form a majority with the next clock that goes wrong.
  */
 function followStepBack(reading: Reading, offset: number): void {

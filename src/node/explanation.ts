@@ -1,4 +1,4 @@
-// Shows for one key what each replica holds and what a read makes of it, with node names instead of
+// Shows for one key what each replica stores and what a read returns, with node names instead of
 // numbers. A dot is written as node/incarnation:counter.
 
 import type { Slot } from '../base/ids.ts';
@@ -14,16 +14,16 @@ export interface Explanation {
   readonly keyspace: string;
   readonly conflictRule: Keyspace['conflictRule'];
   readonly slot: Slot;
-  /** In the order of the preference list. */
+  /** The replicas, in the order of the preference list. */
   readonly replicas: readonly ExplainedReplica[];
   /** Fallbacks that keep the key for primaries that were down when it was written. */
   readonly standIns: readonly ExplainedReplica[];
   /**
-   * Nodes that lack this key and will receive it, by hinted handoff, from the node that was asked.
+   * Nodes that are missing this key and will receive it from the queried node by hinted handoff.
    */
   readonly hintsFor: readonly string[];
   readonly writes: readonly ExplainedWrite[];
-  /** Whether all replicas answered with the same version. */
+  /** Whether all replicas responded with the same version. */
   readonly isAgreed: boolean;
 }
 
@@ -34,9 +34,9 @@ export interface ExplainedReplica {
   readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
   /** The reason, if the state is `refuses`. */
   readonly why: string | undefined;
-  /** The version vector of the replica's copy; see nameOfEntry for entries with `…`. */
+  /** The version vector of the replica; see nameOfEntry for entries with `…`. */
   readonly context: readonly string[];
-  /** The dots of the values that it stores. */
+  /** The dots of the values that the replica stores. */
   readonly dots: readonly string[];
 }
 
@@ -45,7 +45,7 @@ export interface ExplainedWrite {
   readonly fate: Fate;
   /** Hybrid time of the write, in milliseconds since 1970. */
   readonly writtenMs: number;
-  /** In milliseconds since 1970; 0 if it never expires. */
+  /** Expiry time in Unix milliseconds; 0 if the write never expires. */
   readonly expiresAt: number;
   readonly nodes: readonly string[];
 }
@@ -101,8 +101,8 @@ function isAgreed(replicas: readonly ExplainedReplica[]): boolean {
 }
 
 /**
- * `n1/…7:4` covers all writes of n1 up to that dot, including all of its earlier incarnations. `…5`
- * stands for earlier incarnations that were pruned from the context.
+ * Formats a context entry. `n1/…7:4` covers all writes of n1 up to that dot, including its earlier
+ * incarnations. `…5` stands for earlier incarnations that were pruned from the context.
  */
 function nameOfEntry(map: ClusterMap, entry: VectorEntry): string {
   if (entry.actor === CUT) return `…${entry.counter}`;

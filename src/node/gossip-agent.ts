@@ -14,14 +14,17 @@ import type { ClusterWarning, MemberHealth } from './status.ts';
 const WARNINGS_MS = 5_000;
 
 /**
- * Weight of a new sample in the smoothed timer lateness: a lasting delay shows, one pause hardly.
+ * Weight of a new sample in the smoothed timer lag, so that a lasting delay shows but one pause
+ * does not.
  */
 const LATENESS_WEIGHT = 1 / 16;
 
-/** A node without others has nobody to tell, and measures its load only for itself. */
+/** Tick interval of a single-node cluster, which has no peers and measures load only for itself. */
 const LONE_TICK_MS = 1_000;
 
-/** The event loop counts as busy as it was in about this time: pauses vanish, load shows. */
+/**
+ * Time constant for smoothing event loop utilization: short pauses vanish, sustained load shows.
+ */
 const BUSY_MS = 5_000;
 
 const WARNING_EVENTS: Partial<Record<ClusterWarning['kind'], string>> = {
@@ -35,7 +38,9 @@ export interface GossipAgentParts {
   readonly clock: Clock;
   readonly log: Log;
   readonly say: (outgoing: Outgoing) => void;
-  /** Load of this node, without rates and times, which the agent measures. */
+  /**
+   * Returns the load of this node, except for the rates and times that the agent measures itself.
+   */
   readonly burden: () => Burden;
   /** Called at least every second, with the monotonic time. */
   readonly onTick: (nowMs: number) => void;
@@ -43,9 +48,9 @@ export interface GossipAgentParts {
 
 export interface Burden
   extends Pick<Load, 'isDiskFull' | 'freePercent' | 'dataPercent' | 'isRebuilding' | 'hints'> {
-  /** Reads and writes coordinated since the start. */
+  /** Number of reads and writes coordinated since startup. */
   readonly requests: number;
-  /** Reads and writes refused since the start. */
+  /** Number of reads and writes rejected since startup. */
   readonly refused: number;
 }
 

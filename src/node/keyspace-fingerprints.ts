@@ -10,9 +10,9 @@ const FIRST_MARKER = NODE_NUMBER_MAX + 1;
 const NONE: readonly number[] = [];
 
 /**
- * Detects keyspaces that are not configured alike on all nodes. Without this check, one node could
- * store shopping carts in the keyspace that another takes for its ledger, and nothing would report
- * it.
+ * Detects keyspaces that are not configured identically on all nodes. Without this check, one node
+ * could store shopping carts in the keyspace that another treats as its ledger, and nothing would
+ * report it.
  *
  * Each node adds a fingerprint of each of its keyspaces to every gossip digest. A fingerprint has
  * the form of a member's stamp, with a node number that no member can have, since node numbers have
@@ -22,10 +22,11 @@ const NONE: readonly number[] = [];
  *     generation   the fingerprint
  *     version      1 if the keyspace is linearizable, otherwise 0
  *
- * A keyspace that is linearizable on one node alone is so for all: the others refuse its requests,
- * and their writes are refused.
+ * If a keyspace is linearizable on even one node, that applies to all: the other nodes reject its
+ * requests, and their writes are rejected.
  *
- * Databases without a configuration of their own are left out: most nodes have no other keyspaces.
+ * Databases without their own configuration are omitted, because most nodes have no other
+ * keyspaces.
  */
 export class KeyspaceFingerprints {
   /** The fingerprints of this node, to be added to each of its digests. */
@@ -34,9 +35,9 @@ export class KeyspaceFingerprints {
   overruled: ReadonlySet<number> = new Set();
   #own: ReadonlyMap<number, number> = new Map();
   #ownLinearizable: ReadonlySet<number> = new Set();
-  /** By member, the numbers of the keyspaces that it configures differently. */
+  /** For each member, the numbers of the keyspaces that it configures differently. */
   readonly #differing: (readonly number[] | undefined)[] = [];
-  /** By member, the numbers of those that are linearizable there. */
+  /** For each member, the numbers of the keyspaces that are linearizable on it. */
   readonly #linearizable: (ReadonlySet<number> | undefined)[] = [];
 
   constructor(keyspaces: readonly Keyspace[]) {
@@ -68,12 +69,14 @@ export class KeyspaceFingerprints {
     this.#overrule();
   }
 
-  /** Whether the keyspace is linearizable here, and the member has not said that it is there. */
+  /**
+   * Whether the keyspace is linearizable on this node, but the member has not reported the same.
+   */
   isWeakerOn(member: MemberIndex, number: number): boolean {
     return this.#ownLinearizable.has(number) && !this.#linearizable[member]?.has(number);
   }
 
-  /** The members that say that the keyspace is linearizable. */
+  /** Returns the members that report the keyspace as linearizable. */
   linearizableOn(number: number): readonly MemberIndex[] {
     return [...this.#linearizable.keys()].filter((each) => this.#linearizable[each]?.has(number));
   }
@@ -99,9 +102,9 @@ function fingerprintsIn(stamps: readonly Stamp[]): Map<number, number> {
 }
 
 /**
- * The fingerprint must be equal on nodes of all releases, so a setting that a later release adds
- * may enter it only where it differs from the default. The path of a merge module is left out,
- * because it may differ between nodes.
+ * Returns the fingerprint of a keyspace. It must be equal on nodes of all releases, so a setting
+ * that a later release adds may be included only if it differs from the default. The path of a
+ * merge module is omitted, because it may differ between nodes.
  */
 function fingerprintOf({ copies = {}, merge, limits, ...keyspace }: Keyspace): number {
   const { name, n, r, w, conflictRule, isLinearizable, isSloppy, durability, ttlMs } = keyspace;

@@ -29,30 +29,36 @@ export interface NodeMetrics {
   readonly objects: ObjectCounters;
   readonly merges: MergeCounters;
   readonly antiEntropy: ComparisonCounters;
-  /** By the name of the other member. */
+  /** Maps the name of each other member to its synchronization state with this node. */
   readonly sync: ReadonlyMap<string, SyncState>;
-  /** Slots of all keyspaces whose copies have no vote yet, because they are being rebuilt. */
+  /**
+   * Number of slots, over all keyspaces, that are excluded from read quorums while being rebuilt.
+   */
   readonly slotsRebuilding: number;
-  /** Slots of all keyspaces that were dropped because of disk damage, to be rebuilt. */
+  /**
+   * Number of slots, over all keyspaces, that were dropped because of corruption, to be rebuilt.
+   */
   readonly damagedSlotsDropped: number;
   readonly hints: HintCounters;
-  /** By the name of the node that lacks the keys. */
+  /** Maps the name of each target node to the hints that are pending for it. */
   readonly hintsPending: ReadonlyMap<string, PendingHints>;
-  /** `slots`: number of slots with tombstones, or with keys that will expire. */
+  /**
+   * Purge counters. `slots` is the number of slots with tombstones or with keys that will expire.
+   */
   readonly purging: PurgeCounters & { readonly slots: number };
   /** Number of slots that cannot be purged because a node is down, by the name of that node. */
   readonly purgeWaits: ReadonlyMap<string, number>;
   readonly peers: PeerCounters;
   readonly engine: EngineStats;
-  /** Gossip exchanges started by this node that were not answered in time. */
+  /** Number of gossip exchanges started by this node that got no response in time. */
   readonly gossipExchangesLost: number;
-  /** How often this node took a member for down. */
+  /** Number of times that this node marked a member as down. */
   readonly memberDowns: number;
-  /** By the name of the member, including this node. */
+  /** Maps the name of each member, including this node, to its health. */
   readonly health: ReadonlyMap<string, MemberHealth>;
   readonly membersAlive: number;
   readonly members: number;
-  /** By the name of the keyspace: how many copies it lacks for want of hosts. */
+  /** Maps each keyspace name to the number of replicas it is missing because of too few hosts. */
   readonly copiesMissing: ReadonlyMap<string, number>;
 }
 

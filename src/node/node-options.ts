@@ -14,37 +14,42 @@ import type { ServerLink } from './server-link.ts';
 export interface NodeOptions {
   readonly topology: PlacedTopology;
   readonly self: NodeId;
-  /** The UUID that the cluster has told a node that joins. */
+  /** The cluster UUID that a joining node has received from the cluster. */
   readonly clusterUuid?: ClusterUuid | undefined;
   /** Called if the node must be closed, to rejoin its cluster with an empty directory. */
   readonly onRejoin?: ((rejoin: Rejoin) => void) | undefined;
   /** Address to listen on for other nodes, if it differs from the peer address in the topology. */
   readonly peerBind?: Address | undefined;
-  /** Where the node can be reached, if it knows better than the topology. */
+  /** The node's current addresses, if they may differ from those in the topology. */
   readonly addresses?: Addresses | undefined;
   /** Milliseconds after which the outcome of a request is decided without the missing replicas. */
   readonly requestMs?: number;
   readonly storage?: EngineOptions;
   /** Milliseconds between the latest delete in a slot and the purge round that erases it. */
   readonly purgeRestMs?: number;
-  /** Milliseconds for which an expired value keeps its bytes (expiry/expiry-horizon.ts). */
+  /**
+   * Grace period in milliseconds before an expired value's bytes are removed
+   * (expiry/expiry-horizon.ts).
+   */
   readonly expiryGraceMs?: number;
   /** Milliseconds between two comparisons with the other replicas. */
   readonly antiEntropyMs?: number | undefined;
-  /** Limit for copying whole slots from other nodes; by default there is none. */
+  /** Rate limit for copying whole slots from other nodes; by default there is none. */
   readonly moveBytesPerSecond?: number | undefined;
   /** Limits for the hints kept for one other node; see HINT_LIMITS. */
   readonly hintLimits?: HintLimits | undefined;
-  /** Must be the same on every node. The default is `lan`. */
+  /** The gossip preset, which must be the same on every node. The default is `lan`. */
   readonly gossip?: GossipPresetName;
-  /** For how long it is busier than the others before it gets fewer slots; Infinity for ever. */
+  /**
+   * How long the node must be busier than the others before it sheds slots; Infinity disables this.
+   */
   readonly relieveAfterMs?: number | undefined;
-  /** Lets the number of nodes follow the traffic. */
+  /** Enables autoscaling of the number of nodes. */
   readonly scaling?: ScalingOptions | undefined;
   /** The configured `maxmemory` with its policy; by default there is no limit. */
   readonly sizeLimit?: SizeLimit | undefined;
-  /** Through it the Redis server of this node asks those of others. */
+  /** The link through which this node's Redis server sends requests to those of other nodes. */
   readonly servers?: ServerLink;
-  /** Called with the users that the cluster has decided, at the start and after each change. */
+  /** Called with the users that the cluster has agreed on, at startup and after each change. */
   readonly onUsers?: ((users: readonly UserRecord[]) => void) | undefined;
 }

@@ -1,9 +1,9 @@
-// One running member of the cluster, composed from its parts. No other file knows all of them:
+// One running member of the cluster, composed from its components. No other file knows all of them:
 //
 //   servers → store (this file) → coordinator → replica → engine
 //                                      └→ remote peers → network → responder there → replica
 //
-// A start opens the engine, then the port for other nodes, then gossip. Closing reverses that
+// Startup opens the engine, then the port for other nodes, then gossip. Closing reverses that
 // order.
 
 import { KvorumError } from '../base/errors.ts';
@@ -87,7 +87,7 @@ import { RemotePeers } from './transport/remote-peers.ts';
 export type { NodeOptions };
 
 const REQUEST_MS = 3_000;
-/** Most bytes of a message apart from its value: the key and the causal context. */
+/** Maximum size of a message apart from its value: the key and the causal context. */
 const AROUND_VALUE_BYTES = 64 * 1024;
 const PURGE_REST_MS = 5_000;
 /**
@@ -95,13 +95,15 @@ const PURGE_REST_MS = 5_000;
  */
 const ROUND_QUESTION_FACTOR = 3;
 const ANTI_ENTROPY_MS = 10_000;
-/** In this time other nodes hear a goodbye, and what they sent before has arrived. */
+/**
+ * Time for the leave announcement to reach other nodes, and for their earlier requests to arrive.
+ */
 const GOODBYE_MS = 100;
 
 const NO_GETS = { found: 0, missing: 0, 'no-answer': 0, error: 0 };
 const NO_WRITES = { ok: 0, 'condition-failed': 0, 'not-applied': 0, indeterminate: 0, error: 0 };
 
-/** Rejects with the errors of Engine, Network.open and ClusterMap. */
+/** Starts a node. Rejects with the errors of Engine, Network.open and ClusterMap. */
 export async function startNode(host: Host, options: NodeOptions): Promise<Node> {
   const { topology: configured, self } = options;
   const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
@@ -142,7 +144,7 @@ export class Node implements Store {
   readonly backup: Backup;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
-  /** Has the cluster decide what its next topology is. */
+  /** The proposer through which the cluster decides its next topology. */
   readonly decrees: Proposer;
   readonly #host: Host;
   readonly #map: ClusterMap;
@@ -165,7 +167,7 @@ export class Node implements Store {
   readonly #control: ControlPlane;
   readonly #onUsers: NodeOptions['onUsers'];
 
-  /** Each part gets only parts that are complete. Nothing runs before open(). */
+  /** Each component receives only fully constructed components. Nothing runs before open(). */
   constructor(host: Host, options: NodeOptions, { map, identity, loaded, settings }: LoadedState) {
     const { clock, engine, log, random, requestMs } = loaded;
     this.#host = host;
@@ -252,7 +254,10 @@ export class Node implements Store {
     this.#gossip = new GossipAgent({ map, clock, log, say, burden: () => this.#burden(), onTick });
   }
 
-  /** Starts to listen for other nodes (at `peerBind`; see NodeOptions), and all background work. */
+  /**
+   * Starts listening for other nodes (at `peerBind`; see NodeOptions) and starts all background
+   * work.
+   */
   async open(peerBind?: Address): Promise<void> {
     const { network, log } = this.#host;
     const hearers = {
@@ -274,7 +279,7 @@ export class Node implements Store {
     this.#tombstoneCollector.start();
   }
 
-  /** Requests of clients of this node must be over. */
+  /** Closes the node. All requests of this node's clients must have finished. */
   async close(): Promise<void> {
     this.#gossip.leave();
     const limitsClosed = this.limits.close();
@@ -291,7 +296,7 @@ export class Node implements Store {
     await this.#context.engine.close();
   }
 
-  /** Requests route by another topology from here on. */
+  /** Updates the components after routing has switched to a new topology. */
   #followTopology(): void {
     const { expiring, keyspaces } = this.#context;
     this.healing.comparison.follow();
@@ -301,24 +306,25 @@ export class Node implements Store {
     this.#onUsers?.(this.topology.users);
   }
 
-  /** How many nodes the cluster has and wants. */
+  /** The current and the target number of nodes. */
   get scale(): ScaleReport {
     return this.#control.scale;
   }
 
-  /** The topology by which requests route. */
+  /** The topology by which requests are routed. */
   get topology(): PlacedTopology {
     return this.#map.topology;
   }
 
-  /** Has the cluster decide a change of its topology; see Steward.change(). */
+  /** Changes the topology through consensus; see the controller's change(). */
   changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
     return this.#control.steward.change(change);
   }
 
   /**
-   * Answers the requests that others forwarded before they heard the goodbye. Without an answer the
-   * outcome of a write would be unknown to clients of a node that goes on.
+   * Finishes the requests that other nodes forwarded before they received the leave announcement.
+   * Otherwise the outcome of such a write would be unknown to the clients of nodes that keep
+   * running.
    */
   async #answerForwarded(): Promise<void> {
     const { admission, clock, requestMs } = this.#context;
@@ -362,13 +368,15 @@ export class Node implements Store {
     const retrier = willRetry ? this.#map.selfNumber : 0;
     const bytes = transactionBytes(request);
     return await this.#writes.measure(bytes, () => {
-      // They travel together, and once more as the intent of the transaction.
+      // The changes travel in one message, and again as the intent of the transaction.
       this.#refuseTooLarge(bytes);
       return this.#coordinator.transact({ ...request, retrier });
     });
   }
 
-  /** Refuses a value before it is written anywhere if a member could never receive a copy of it. */
+  /**
+   * Rejects a value before it is written anywhere if some member could never receive a copy of it.
+   */
   #refuseTooLarge(bytes: number): void {
     const member = this.#peers.tooSmallFor(bytes + AROUND_VALUE_BYTES);
     if (member === undefined) return;
@@ -389,7 +397,8 @@ export class Node implements Store {
   }
 
   async flush(keyspace: KeyspaceNumber): Promise<boolean> {
-    // At one moment some nodes would have flushed it and others not: keys are deleted one by one.
+    // A linearizable keyspace is deleted key by key, because nodes would not all flush it at the
+    // same instant.
     if (this.#map.keyspace(keyspace).isLinearizable) return false;
     const members = this.#map.present;
     if (!members.every((member) => this.#map.isAlive(member))) return false;
@@ -424,7 +433,7 @@ export class Node implements Store {
     return this.#map.wallMs();
   }
 
-  /** Which client requests succeed now, on whichever node they arrive. */
+  /** Returns which client requests currently succeed, on whichever node they arrive. */
   served(): ServedRequests {
     if (this.foreignClusters.isSuspended)
       return { reads: 'none', writes: 'none', hasQuorum: false };
@@ -477,7 +486,7 @@ export class Node implements Store {
     };
   }
 
-  /** By the name of the node that lacks the keys. */
+  /** Returns the pending hints by the name of their target node. */
   #hintsPending(): Map<string, PendingHints> {
     const { pending } = this.#context.hints;
     const named = [...pending].map(([target, hints]): [string, PendingHints] => {
@@ -524,7 +533,7 @@ function totalOf(counts: Readonly<Record<string, number>>): number {
   return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }
 
-/** Sends a request to any member, including this node. */
+/** Returns a function that sends a request to any member, including this node. */
 function anyMember(self: MemberIndex, responder: Responder, peers: Peers, budgetMs: number): Ask {
   return (member, request) => {
     if (member !== self) return answerOf(peers, member, request, budgetMs);

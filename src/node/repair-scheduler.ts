@@ -1,5 +1,5 @@
-// Everything that keeps the copies of this node in sync with those of other nodes: periodic
-// anti-entropy, repairs that an operator starts, and the record of how far copies are in sync.
+// Keeps this node's replicas in sync with those of other nodes: periodic anti-entropy, repairs that
+// an operator starts, and the record of when replicas were last in sync.
 
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../base/ids.ts';
 import { isPlainDatabase } from '../protocol/keyspace.ts';
@@ -17,9 +17,9 @@ import type { ClusterMap } from './cluster-map.ts';
 export type { Repair, SyncedSlots };
 
 export interface RepairRequest {
-  /** All keyspaces, if undefined. */
+  /** The keyspace to repair; all keyspaces if undefined. */
   readonly keyspace?: KeyspaceNumber | undefined;
-  /** Both ends are inclusive; all slots, if undefined. */
+  /** The inclusive slot range to repair; all slots if undefined. */
   readonly fromSlot?: Slot | undefined;
   readonly toSlot?: Slot | undefined;
 }
@@ -50,20 +50,20 @@ export class Healing {
     this.#antiEntropy.close();
   }
 
-  /** Of all that this node has compared, fetched and sent. */
+  /** Counters for everything that this node has compared, fetched and sent. */
   get counters(): ComparisonCounters {
     const { keysFetched, slotsRepaired, ...others } = this.comparison.counters;
     const { keys, slots } = this.#antiEntropy.copier.counters;
     return { ...others, keysFetched: keysFetched + keys, slotsRepaired: slotsRepaired + slots };
   }
 
-  /** By the name of the other member. */
+  /** Maps the name of each other member to its synchronization state with this node. */
   get states(): Map<string, SyncState> {
     const states = [...this.#antiEntropy.states].filter(([member]) => this.#map.isPresent(member));
     return new Map(states.map(([member, state]) => [this.#map.nameOf(member), state]));
   }
 
-  /** Starts to compare slots with all other replicas. Throws OVERLOADED and NO_SUCH_KEYSPACE. */
+  /** Starts comparing slots with all other replicas. Throws OVERLOADED or NO_SUCH_KEYSPACE. */
   beginRepair({ keyspace, fromSlot, toSlot }: RepairRequest): NamedRepair {
     const numbers = keyspace === undefined ? this.#usedKeyspaces() : [keyspace];
     const order = {
@@ -74,7 +74,7 @@ export class Healing {
     return this.#named(this.#repairs.begin(order));
   }
 
-  /** All keyspaces, except databases without a configuration that are empty on this node. */
+  /** Returns all keyspaces, except unconfigured databases that are empty on this node. */
   #usedKeyspaces(): KeyspaceNumber[] {
     const { engine, keyspaces } = this.#context;
     return keyspaces.flatMap((keyspace) => {
@@ -84,13 +84,15 @@ export class Healing {
     });
   }
 
-  /** Undefined if there was no such repair since the node started, or if it has been forgotten. */
+  /**
+   * Returns a repair by its id; undefined if it has not run since startup or has been forgotten.
+   */
   findRepair(id: number): NamedRepair | undefined {
     const repair = this.#repairs.find(id);
     return repair === undefined ? undefined : this.#named(repair);
   }
 
-  /** When each slot of this node was last known to be in sync with all other primaries. */
+  /** Returns when each slot of this node was last known to be in sync with all other primaries. */
   syncedSlots(keyspace: KeyspaceNumber): SyncedSlots[] {
     return this.comparison.syncTimes.slotsOf(this.#map.keyspace(keyspace));
   }

@@ -8,7 +8,7 @@ import { Histogram, type OutcomeCounts } from './metrics.ts';
 
 /**
  * Counts the requests of one class by outcome and measures their latency. Each request passes
- * admission control first; refused requests are not measured.
+ * admission control first; rejected requests are not measured.
  */
 export class RequestMeter<Kind extends string> {
   readonly counts: OutcomeCounts<Kind | 'error'>;
@@ -17,7 +17,7 @@ export class RequestMeter<Kind extends string> {
   readonly #admission: Admission;
   readonly #class: RequestClass;
 
-  /** `counts`: counters by outcome, all of them zero. */
+  /** `counts` are the counters by outcome, all initially zero. */
   constructor(
     { clock, admission }: ReplicationContext,
     requestClass: RequestClass,
@@ -52,12 +52,12 @@ export class RequestMeter<Kind extends string> {
     }
   }
 
-  /** Begins a request that is part of a batch, and was admitted. */
+  /** Records the start of an admitted request that is part of a batch. */
   begin(bytes: number): void {
     this.#admission.enterBatch(bytes);
   }
 
-  /** Ends `count` requests of a batch, which carried `bytes` together. */
+  /** Records the end of `count` requests of a batch, which together carried `bytes`. */
   end(kind: Kind | 'error' | 'forwarded', count: number, bytes: number, startMs: number): void {
     if (count === 0) return;
     const nowMs = this.#clock.monotonicMs();

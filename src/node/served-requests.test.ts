@@ -5,7 +5,7 @@ import { DEFAULT_KEYSPACE, type Keyspace, PRESETS } from '../protocol/keyspace.t
 import { PlacedTopology } from '../topology/topology.ts';
 import { servedRequests } from './served-requests.ts';
 
-/** `places` has one letter for each node, which names its data center. */
+/** Builds a topology. `dataCenters` has one letter for each node, which names its data center. */
 function topologyOf(places: string, keyspace: Partial<Keyspace> = {}): PlacedTopology {
   const members = [...places].map((dataCenter, index) => {
     const name = `n${index}`;
@@ -29,7 +29,7 @@ function served(topology: PlacedTopology, states: string): string {
   return `${reads} ${writes}${hasQuorum ? '' : ' no quorum'}`;
 }
 
-test('which requests are served when nodes are down or disks are full', () => {
+test('the served requests depend on which nodes are down and which disks are full', () => {
   const strict = { isSloppy: false };
   const local = { ...PRESETS['local-quorum'](6), n: 6, copies: { a: 3, b: 3 } };
   const each = { ...PRESETS['each-quorum'](6), n: 6, copies: { a: 3, b: 3 } };

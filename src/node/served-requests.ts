@@ -13,7 +13,9 @@ import {
 import type { PreferenceList } from '../ring/preference-list.ts';
 import type { PlacedTopology } from '../topology/topology.ts';
 
-/** For how many keys, over all keyspaces, requests with the default R and W succeed. */
+/**
+ * Whether requests with the default R and W succeed for all, some or no keys, over all keyspaces.
+ */
 export const EXTENTS = ['all', 'some', 'none'] as const;
 
 export type Extent = (typeof EXTENTS)[number];
@@ -21,7 +23,7 @@ export type Extent = (typeof EXTENTS)[number];
 export interface ServedRequests {
   readonly reads: Extent;
   readonly writes: Extent;
-  /** Whether every slot has as many live primaries as reads and writes wait for. */
+  /** Whether every slot has enough live primaries for its read and write quorums. */
   readonly hasQuorum: boolean;
 }
 
@@ -40,7 +42,7 @@ export function servedRequests(topology: PlacedTopology, view: MemberView): Serv
   const writes: boolean[] = [];
   let hasQuorum = true;
   for (const layout of topology.layouts) {
-    // Databases without a configuration are all alike.
+    // Unconfigured databases all have the same settings, so only one of them is checked.
     const database = layout.keyspaces.find(isPlainDatabase);
     for (const keyspace of layout.keyspaces) {
       if (isPlainDatabase(keyspace) && keyspace !== database) continue;
@@ -76,7 +78,10 @@ function areAlive(
   return need.every((share) => countOf(alive, share, view) >= share.needed);
 }
 
-/** Counts as the coordinator does for a write: at least one of the copies must be on a primary. */
+/**
+ * Whether a write can succeed, counted as the coordinator does: at least one copy must be on a
+ * primary.
+ */
 function isWritable(
   keyspace: Keyspace,
   { primaries, fallbacks }: PreferenceList,
@@ -96,7 +101,7 @@ function isWritable(
     if (share.dataCenter !== undefined || keyspace.copies === undefined) {
       return placesOf(share) >= share.needed;
     }
-    // A fallback stands in for primaries of its own data center only.
+    // A fallback substitutes only for primaries of its own data center.
     const each = Object.keys(keyspace.copies).map((dataCenter) =>
       placesOf({ ...share, dataCenter }),
     );

@@ -2,8 +2,8 @@
 // bytes here: server/resp/notify/server-questions.ts has its form. It also tells the server of this
 // node what happens to keys without a command.
 //
-// A node that does not answer in time is left out: its clients hear of nothing, as if they were cut
-// off from it themselves.
+// A node that does not respond in time is skipped: its clients miss the message, as if they were
+// disconnected from it themselves.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Capability } from '../protocol/capabilities.ts';
@@ -12,7 +12,7 @@ import type { EndedKeys, TellEnded, TellExpiredCopy } from '../replication/repli
 import type { Replica } from '../replication/replica/replica.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
-/** Longer than any healthy node takes, and short for the client that waits. */
+/** Response timeout: longer than any healthy node takes, but short for the waiting client. */
 const ANSWER_MS = 1_000;
 const NOTHING = Buffer.alloc(0);
 
@@ -24,7 +24,7 @@ interface NodeParts {
 }
 
 export class ServerLink {
-  /** Is told of each key that this node evicts. */
+  /** Called for each key that this node evicts. */
   onEvicted: TellEnded | undefined;
   #others: NodeParts | undefined;
   #tellEnded: TellEnded | undefined;
@@ -32,7 +32,7 @@ export class ServerLink {
   #onChange: Replica['onChange'];
   #answer: (question: Buffer) => Buffer = () => NOTHING;
 
-  /** Called by the node when it can reach others. */
+  /** Called by the node when it can reach other nodes. */
   open(parts: NodeParts): void {
     this.#others = parts;
     parts.ended.tellTo(this.#tellEnded);
@@ -40,30 +40,30 @@ export class ServerLink {
     parts.replica.onChange = this.#onChange;
   }
 
-  /** Sets who hears of the keys that expire in the slots that this node leads. */
+  /** Sets the listener for keys that expire in the slots that this node leads. */
   hearEnded(tell: TellEnded | undefined): void {
     this.#tellEnded = tell;
     this.#others?.ended.tellTo(tell);
   }
 
-  /** Sets the listener for each copy of this node that expires. */
+  /** Sets the listener for local replicas that expire. */
   hearExpiredCopies(tell: TellExpiredCopy | undefined): void {
     this.#tellExpiredCopy = tell;
     this.#others?.ended.tellCopiesTo(tell);
   }
 
-  /** Sets who hears of each change of a copy of this node; see Replica.onChange. */
+  /** Sets the listener for every change of a local replica; see Replica.onChange. */
   hearChanges(onChange: Replica['onChange']): void {
     this.#onChange = onChange;
     if (this.#others !== undefined) this.#others.replica.onChange = onChange;
   }
 
-  /** The number of this node; 0 while it starts. */
+  /** The node number of this node; 0 while it is starting. */
   get number(): number {
     return this.#others?.map.selfNumber ?? 0;
   }
 
-  /** The numbers of the other members, whether they can be reached or not. */
+  /** The node numbers of the other members, whether reachable or not. */
   get others(): readonly number[] {
     const map = this.#others?.map;
     if (map === undefined) return [];
@@ -71,7 +71,7 @@ export class ServerLink {
     return members.map((member) => map.nodeNumber(member));
   }
 
-  /** The numbers of the other live members whose servers answer questions. */
+  /** The node numbers of the other live members that support server requests. */
   get reachable(): readonly number[] {
     const map = this.#others?.map;
     return map === undefined ? [] : this.#reachable('edits').map((each) => map.nodeNumber(each));
@@ -83,7 +83,10 @@ export class ServerLink {
     return member !== undefined && this.#others?.peers.supports(member, capability) === true;
   }
 
-  /** Asks one node. The answer is undefined if none has come; it is valid during the call. */
+  /**
+   * Sends a request to one node. The response is undefined if none arrived, and is valid only
+   * during the callback.
+   */
   askNode(
     number: number,
     question: Buffer,
@@ -104,7 +107,7 @@ export class ServerLink {
     });
   }
 
-  /** Sets who answers what other servers ask. */
+  /** Sets the handler for requests from other servers. */
   answerWith(answer: (question: Buffer) => Buffer): void {
     this.#answer = answer;
   }
@@ -114,8 +117,8 @@ export class ServerLink {
   }
 
   /**
-   * The answers that have come from the other live nodes that have the capability; undefined if
-   * there is nobody to ask.
+   * Sends a request to all other live nodes that have the capability, and resolves with the
+   * responses that arrive. Returns undefined if there are no such nodes.
    */
   ask(question: Buffer, capability: Capability = 'edits'): Promise<readonly Buffer[]> | undefined {
     const members = this.#reachable(capability);
@@ -137,7 +140,10 @@ export class ServerLink {
     });
   }
 
-  /** Names of the live nodes that do not answer; earlier releases refuse what they do not know. */
+  /**
+   * Returns the names of the live nodes that do not respond to a request, such as earlier releases
+   * that do not know it.
+   */
   async silentTo(question: Buffer): Promise<readonly string[]> {
     if (this.#others === undefined) return [];
     const { map } = this.#others;
@@ -152,7 +158,10 @@ export class ServerLink {
     return (await Promise.all(asked)).flat();
   }
 
-  /** Nodes of earlier releases are left out: they refuse a frame that has an unknown request. */
+  /**
+   * Returns the live members with a capability. Earlier releases reject frames with unknown
+   * requests.
+   */
   #reachable(capability: Capability): readonly MemberIndex[] {
     if (this.#others === undefined) return [];
     const { map, peers } = this.#others;

@@ -8,16 +8,18 @@ import { MEMBERSHIPS } from '../topology/topology.ts';
 
 /** The part of a store that describes the cluster instead of keys. */
 export interface ClusterInfo {
-  /** The best node for a request on this slot, and whether this node can coordinate it. */
+  /** Returns the best node for a request on this slot, and whether this node can coordinate it. */
   route(keyspace: KeyspaceNumber, slot: Slot): Route;
   status(): ClusterStatus;
-  /** Changes whenever the owners in status() may have changed, and costs less to ask. */
+  /**
+   * Returns a tag that changes whenever the owners in status() may have changed, and is cheaper.
+   */
   ownersTag(): string;
-  /** The owners in status() once this node is down. */
+  /** Returns the owners that status() would report once this node is down. */
   ownersWithoutSelf(): readonly OwnedRange[];
-  /** The configured name of a node, or its id if it is not a member. */
+  /** Returns the configured name of a node, or its id if it is not a member. */
   nodeName(id: NodeId): string;
-  /** The data center of a node; empty if it is not a member. */
+  /** Returns the data center of a node; empty if it is not a member. */
   nodeDataCenter(id: NodeId): string;
 }
 
@@ -30,18 +32,20 @@ export interface Route {
 
 export interface ClusterStatus {
   readonly clusterId: ClusterId;
-  /** Undefined until all members have once been up together on a release that has UUIDs. */
+  /**
+   * The cluster UUID; undefined until all members have been up together on a release with UUIDs.
+   */
   readonly clusterUuid?: ClusterUuid | undefined;
   readonly epoch: number;
   readonly self: NodeId;
   readonly members: readonly MemberStatus[];
-  /** The whole ring as ranges of slots, each with the node that clients should ask now. */
+  /** The whole ring as slot ranges, each with the node that clients should currently contact. */
   readonly owners: readonly OwnedRange[];
   /** Whether every slot has a live coordinator, and at least some reads succeed. */
   readonly isServing: boolean;
 }
 
-/** `joining`: it has no slots yet. The others are those of the topology. */
+/** Member states: those of the topology, plus `joining` for a member that has no slots yet. */
 export const STANDINGS = ['joining', ...MEMBERSHIPS] as const;
 
 export type Standing = (typeof STANDINGS)[number];
@@ -56,35 +60,44 @@ export interface MemberStatus {
   readonly clientAddress: Address;
   readonly httpAddress: Address;
   readonly peerAddress: Address;
-  /** Whether requests are sent to it: its state is `alive` or `suspect`. */
+  /**
+   * Whether requests are sent to the member, which means that its health is `alive` or `suspect`.
+   */
   readonly isAlive: boolean;
   readonly state: Standing;
   readonly health: MemberHealth;
-  /** Number of slots of which this node is the first primary, whether it is alive or not. */
+  /** Number of slots for which the member is the first primary, whether it is alive or not. */
   readonly slots: number;
 }
 
 /** This node's view of a member, combined with what the member reports about itself. */
 export interface MemberHealth {
   readonly state: MemberState;
-  /** Suspicion: -log10 of the chance that a healthy node is silent for so long. Down from 8 on. */
+  /**
+   * Suspicion: -log10 of the chance that a healthy node is silent this long. 8 or more means down.
+   */
   readonly phi: number;
-  /** Milliseconds since its last message; undefined if none arrived since this node started. */
+  /**
+   * Milliseconds since the member's last message; undefined if none arrived since this node
+   * started.
+   */
   readonly silentMs: number | undefined;
-  /** Its usual answer time to gossip in milliseconds; undefined if it never answered. */
+  /**
+   * The member's typical gossip response time in milliseconds; undefined if it has never responded.
+   */
   readonly answerMs: number | undefined;
-  /** Whether its answers are late or missing. */
+  /** Whether the member's responses are late or missing. */
   readonly isSlow: boolean;
-  /** Whether it refuses writes because its disk is full. */
+  /** Whether the member rejects writes because its disk is full. */
   readonly isDiskFull: boolean;
   /**
-   * Milliseconds by which its clock is ahead of the cluster's common time; negative if it is
-   * behind. Undefined if the member is down or has not been heard yet.
+   * Milliseconds by which the member's clock is ahead of cluster time; negative if it is behind.
+   * Undefined if the member is down or has sent nothing yet.
    */
   readonly clockAheadMs: number | undefined;
-  /** Numbers of the keyspaces that it configures differently from this node. */
+  /** Numbers of the keyspaces that the member configures differently from this node. */
   readonly keyspacesDiffering: readonly number[];
-  /** Number of the newest topology that it knows; 0 if it has not been heard yet. */
+  /** The newest topology epoch that the member knows; 0 if it has sent nothing yet. */
   readonly epoch: number;
   readonly load: Load;
 }
@@ -105,7 +118,7 @@ export const HEALTHY: MemberHealth = {
 
 export interface OwnedRange {
   readonly from: Slot;
-  /** Inclusive. */
+  /** The last slot of the range, inclusive. */
   readonly to: Slot;
   readonly owner: NodeId;
 }

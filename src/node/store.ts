@@ -121,52 +121,56 @@ export {
 
 export interface Store {
   readonly keyspaces: readonly Keyspace[];
-  /** Tells whether admission control lets get() and write() be called now. */
+  /** Reports whether admission control currently allows get() and write() to be called. */
   readonly gate: Gate;
-  /** Synchronous if all data is in memory. Throws or rejects as Coordinator.get does. */
+  /** Reads a key; synchronous if all data is in memory. Throws or rejects like Coordinator.get. */
   get(request: GetRequest): MaybePromise<GetOutcome>;
-  /** Throws or rejects as Coordinator.write does. */
+  /** Writes a key. Throws or rejects like Coordinator.write. */
   write(request: WriteRequest): MaybePromise<WriteOutcome>;
   /**
-   * Changes several keys of one slot together, on the condition that nobody has written any of them
-   * since they were read; otherwise the outcome is condition-failed. If the caller will then try
-   * again at once, it has the next turn. Rejects as Transactor.run does.
+   * Changes several keys of one slot atomically, on the condition that none of them has been
+   * written since it was read; otherwise the outcome is condition-failed. With `willRetry`, the
+   * caller's immediate retry gets the key locks next. Rejects like Transactor.run.
    */
   transact(request: TransactionRequest, willRetry: boolean): Promise<WriteOutcome>;
-  /** Takes plain reads and writes of clients that send many. */
+  /** The fast path, which batches simple reads and writes. */
   readonly plain: PlainRequests;
-  /** The libraries of functions that the cluster keeps; see AgreedTopology. */
+  /** The function libraries that the cluster stores; see AgreedTopology. */
   readonly libraries: readonly string[];
-  /** Changes them on all nodes. Rejects with what `change` throws. */
+  /** Changes the function libraries on all nodes. Rejects with any error that `change` throws. */
   changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome>;
-  /** `maxmemory` and the size limits of single keyspaces. */
+  /** `maxmemory` and the size limits of individual keyspaces. */
   readonly limits: Limits;
-  /** The Redis servers of the other nodes, for publish and subscribe. */
+  /** The link to the Redis servers of the other nodes, for example for pub/sub. */
   readonly servers: ServerLink;
-  /** Lists live keys in the order of slots; see KeyPage. */
+  /** Lists live keys in slot order; see KeyPage. */
   listKeys(request: ListRequest): Promise<KeyPage>;
   /**
-   * Number of live keys. Each slot is counted by its first live primary, which may lack keys that
-   * were written while it was down. Throws NO_ANSWER.
+   * Counts the live keys. Each slot is counted by its first live primary, which may be missing keys
+   * that were written while it was down. Throws NO_ANSWER.
    */
   countKeys(keyspace: KeyspaceNumber): Promise<number>;
   /**
-   * Deletes all keys of the keyspace, at a cost that does not depend on their number. True if
-   * everything written before is durably gone from all nodes. False if a node was down or did not
-   * answer: then some keys may be gone, and the rest must be deleted one by one.
+   * Deletes all keys of the keyspace, at a cost that does not depend on their number. Returns true
+   * if everything written earlier is durably gone from all nodes. Returns false if a node was down
+   * or did not respond: then some keys may be gone, and the rest must be deleted one by one.
    */
   flush(keyspace: KeyspaceNumber): Promise<boolean>;
   /**
-   * Counts only keys of which this node is the first live primary, so the nodes' figures add up.
+   * Returns key statistics for the slots of which this node is the first live primary, so that the
+   * counts of all nodes add up.
    */
   keyFigures(): KeyFigures;
-  /** Number of keys in this node's copy of a slot, with expired keys that are not yet erased. */
+  /**
+   * Counts the keys in this node's replica of a slot, including expired keys that are not yet
+   * erased.
+   */
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number;
-  /** Shows what each replica holds of a key, and what a read returns. Throws BAD_OPTION. */
+  /** Shows what each replica stores for a key, and what a read returns. Throws BAD_OPTION. */
   explain(keyspace: KeyspaceNumber, key: Buffer): Promise<Explanation>;
   readonly cluster: ClusterInfo;
   nodeName(id: NodeId): string;
-  /** The cluster's common time in ms since 1970, by which keys expire. */
+  /** Returns cluster time in Unix milliseconds, against which keys expire. */
   wallMs(): number;
 }
 

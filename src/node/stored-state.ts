@@ -21,9 +21,9 @@ import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 /**
- * The topology that the directory follows. At first that is the configured one, or for a node that
- * joins the one that it has got from the cluster. Rejects with BAD_OPTION if the configured
- * keyspaces have other numbers of copies.
+ * Returns the topology recorded in the data directory. Initially that is the configured topology
+ * or, for a joining node, the one received from the cluster. Rejects with BAD_OPTION if the
+ * configured keyspaces have different replica counts.
  */
 export async function followedTopology(
   engine: Engine,
@@ -50,7 +50,10 @@ export function baseContext(
   return { clock, log, random, engine, view: map, keyspaces, requestMs, digestSeed };
 }
 
-/** Loads what the node remembers beside its copies. Rejects as Engine.scan. */
+/**
+ * Loads the state that the node stores besides its replicas. Rejects with the errors of
+ * Engine.scan.
+ */
 export async function loadContext(
   context: BaseContext,
   hintLimits: HintLimits | undefined,
@@ -66,7 +69,7 @@ export async function loadContext(
   return { ...context, ...purging, hints, rebuild, actor };
 }
 
-/** Rejects with CORRUPTION or NEWER_FORMAT. */
+/** Loads the saved size limits. Rejects with CORRUPTION or NEWER_FORMAT. */
 export async function loadLimitSettings(
   { disk }: Host,
   configured = NO_SIZE_LIMIT,
@@ -75,7 +78,9 @@ export async function loadLimitSettings(
   return new LimitSettings(configured, { saved, save: (content) => writeLimitFile(disk, content) });
 }
 
-/** Where a promise of this node is unreadable, it has no vote before it was rebuilt. */
+/**
+ * Marks slots whose promised leader terms are unreadable for rebuild. Until then they have no vote.
+ */
 function forgetUnreadableTerms(
   { engine, keyspaces, view }: BaseContext,
   rebuild: RebuildState,
@@ -88,7 +93,7 @@ function forgetUnreadableTerms(
     try {
       rebuild.begin(view.keyspace(number), slots);
     } catch (error) {
-      // The disk is full: the slots have no vote all the same, and the next start finds them again.
+      // The disk is full. The slots still have no vote, and the next start detects them again.
       if (!(error instanceof KvorumError)) throw error;
     }
   }

@@ -1,10 +1,10 @@
-// The keys of a batch, as they travel between nodes: each with its encoded object (put-batch.ts) or
-// only the version of it (get-batch.ts).
+// The wire format of the items in a batch: each key with its encoded object (put-batch.ts) or only
+// the object's version (get-batch.ts).
 //
 //   slot u16 · key length u16 · bytes length u32 · key · bytes
 //
-// They are written once, into one buffer: the log and the memtable of this node copy an object from
-// there, and so do the frames for the other nodes. No object is made for a key.
+// Items are written once, into one buffer. The local log and memtable copy an object from that
+// buffer, and so do the frames for the other nodes. No JavaScript object is allocated per key.
 
 import { ByteSpan, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
@@ -12,13 +12,16 @@ import { KeySpan } from '../storage/engine.ts';
 
 const HEAD_BYTES = 8;
 const FIRST_BYTES = 4096;
-/** The capacity of all spares together: enough for a few full batches. */
+/** Total capacity of all pooled buffers, enough for a few full batches. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 const SPARES_MAX = 16;
-/** A batch of this size takes no more requests. */
+/** A batch of this size accepts no more requests. */
 export const BATCH_BYTES_MAX = 512 * 1024;
 
-/** Used again, because the memory for a few requests costs more than the requests. */
+/**
+ * Pool of released batches, because allocating the memory for a few requests costs more than
+ * serving them.
+ */
 const spares: BatchItems[] = [];
 let spareBytes = 0;
 
@@ -27,7 +30,10 @@ export class BatchItems {
   #length = 0;
   #count = 0;
 
-  /** Empty items. The owner calls release() when nobody reads them any more. */
+  /**
+   * Returns an empty instance from the pool. The owner calls release() when nothing reads the items
+   * any more.
+   */
   static take(): BatchItems {
     const spare = spares.pop();
     if (spare === undefined) return new BatchItems();
@@ -47,7 +53,7 @@ export class BatchItems {
     return this.#count;
   }
 
-  /** Size of all items. */
+  /** Total size of all items in bytes. */
   get length(): number {
     return this.#length;
   }
@@ -63,8 +69,8 @@ export class BatchItems {
   }
 
   /**
-   * Writes the key of the next item. Returns the offset in `buffer` from which on the caller may
-   * write `bytesMax` bytes. Without a call of end(), the item does not exist.
+   * Writes the key of the next item. Returns the offset in `buffer` at which the caller may write
+   * up to `bytesMax` bytes. The item is not added until end() is called.
    */
   begin(key: KeySpan, bytesMax: number): number {
     const { bytes, from, length, slot } = key;
@@ -104,7 +110,7 @@ export class BatchItems {
 export class ItemReader {
   readonly key = new KeySpan();
   readonly value = new ByteSpan();
-  /** Number of the present item. */
+  /** Index of the current item. */
   index = -1;
   readonly #items: Buffer;
   #at = 0;
@@ -114,12 +120,12 @@ export class ItemReader {
     this.#items = items;
   }
 
-  /** The present item and all that follow it. */
+  /** Returns the bytes of the current item and all following items. */
   fromPresent(): Buffer {
     return this.#items.subarray(this.key.from - HEAD_BYTES);
   }
 
-  /** Goes to the next item; false after the last one. Throws BAD_BYTES. */
+  /** Advances to the next item. Returns false after the last item. Throws BAD_BYTES. */
   next(): boolean {
     const items = this.#items;
     const start = this.#at;

@@ -3,8 +3,8 @@
 // receiver understands, and a node that restarts with another release corrects its peers with its
 // first frame.
 //
-// Bytes: a bit set of any length. Capability n is bit n mod 8 of byte n / 8. A reader ignores bits
-// that it does not know, and takes missing bytes for zero.
+// The encoding is a bit set of any length. Capability n is bit n mod 8 of byte n / 8. A reader
+// ignores unknown bits and treats missing bytes as zero.
 
 /**
  * Maps each capability to its number. To add a capability, add a line with the next number here and
@@ -27,7 +27,7 @@ export const CAPABILITIES = {
   'receiver-clock': 6,
   /** Objects of formats 3 and 4, whose writes have origins (causality/origin.ts). */
   origins: 7,
-  /** The questions 7 to 9 and 20 of `ask-server`: settings, clients and loaded scripts. */
+  /** Request types 7 to 9 and 20 of `ask-server`: settings, clients and loaded scripts. */
   'shared-server-state': 8,
   /** The sender's frames carry its cluster UUID if it has one. */
   'cluster-uuid': 9,
@@ -35,7 +35,10 @@ export const CAPABILITIES = {
   'stop-reservations': 10,
   /** Users of a topology with database rules, or with byte A0 in a pattern (access/user.ts). */
   'user-rules': 11,
-  /** `coordinate-many`, `read-many`, `store-hints`; `store-many` relayed or of moving slots. */
+  /**
+   * The requests `coordinate-many`, `read-many` and `store-hints`, and a `store-many` that is
+   * relayed or is for migrating slots.
+   */
   'forwarded-batches': 12,
   /** Purge rounds of many slots, and digest snapshots (purge-messages.ts). */
   'group-purge': 14,
@@ -66,7 +69,7 @@ export class CapabilitySet {
     return new CapabilitySet(bits);
   }
 
-  /** Accepts any bytes, and keeps no reference to them. */
+  /** Decodes a capability set. Accepts any bytes, and keeps no reference to them. */
   static decode(bytes: Buffer): CapabilitySet {
     // This runs for every frame, and most frames come from the same release.
     if (bytes.equals(OWN_CAPABILITIES.bits)) return OWN_CAPABILITIES;
@@ -84,7 +87,10 @@ export class CapabilitySet {
 /** Everything that this release supports. */
 export const OWN_CAPABILITIES = CapabilitySet.of(Object.keys(CAPABILITIES) as Capability[]);
 
-/** Combines the answers for several members: false if any is false, else undefined if any is. */
+/**
+ * Combines the support of several members: false if any value is false, otherwise undefined if any
+ * is undefined, otherwise true.
+ */
 export function combineSupport(answers: readonly (boolean | undefined)[]): boolean | undefined {
   if (answers.includes(false)) return false;
   return answers.includes(undefined) ? undefined : true;

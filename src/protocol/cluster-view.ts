@@ -12,11 +12,17 @@ import type { PassedRequest, Reply, Request } from './messages.ts';
 export interface ClusterView {
   readonly self: MemberIndex;
   readonly epoch: number;
-  /** Whether all nodes with slots route by this epoch, and have ended what they began before. */
+  /**
+   * Whether all nodes with slots route by this epoch and have finished their requests from earlier
+   * epochs.
+   */
   readonly isSettled: boolean;
-  /** Whether some nodes may route by another epoch, an earlier or a later one. */
+  /** Whether some nodes may be routing by an earlier or a later epoch. */
   readonly isChanging: boolean;
-  /** Members that have left or are lost count too: an index never changes its meaning. */
+  /**
+   * Number of members, including members that have left or are lost, because a member index is
+   * never reused.
+   */
   readonly memberCount: number;
   /**
    * The keyspace with N, R and W capped to what the topology can serve. Throws NO_SUCH_KEYSPACE.
@@ -24,8 +30,8 @@ export interface ClusterView {
    */
   keyspace(number: KeyspaceNumber, slot?: Slot): Keyspace;
   /**
-   * Whether the keyspace is linearizable on another node, and not on this one. Then this one serves
-   * none of its requests: it would break what the others promise.
+   * Whether the keyspace is linearizable on another node but not on this node. This node then
+   * serves none of its requests, because it would break the guarantee that the other nodes give.
    */
   isOverruled(number: KeyspaceNumber): boolean;
   /** Throws NOT_ENOUGH_REPLICAS if the keyspace is overruled. */
@@ -35,41 +41,58 @@ export interface ClusterView {
    */
   primaries(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
   /**
-   * The members that must get the writes of the slot: its primaries. While the slot moves, those
-   * before and after the move; the primaries, which answer reads, come first.
+   * Returns the members that must receive the writes of the slot, usually its primaries. During a
+   * migration these are both the old and the new replicas, and the primaries that serve reads come
+   * first.
    */
   holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
-  /** The first keyspace whose copies have the same holders in every slot. */
+  /** Returns the first keyspace that has the same replicas as this keyspace in every slot. */
   twinOf(number: KeyspaceNumber): KeyspaceNumber;
-  /** The slots among whose holders the member is. */
+  /** Returns the slots of which the member is a natural or pending replica. */
   heldBy(keyspace: Keyspace, member: MemberIndex): SlotSet;
   /**
-   * `isMeant` is asked for few slots, each of which stands for its neighbours. So it may depend
-   * only on their members on both sides of a move, and on how far they have moved.
+   * Returns the slots that satisfy `predicate`. It is evaluated for only a few slots, each of which
+   * represents its neighbours, so it may depend only on a slot's old and new replicas and on its
+   * migration stage.
    */
   slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet;
-  /** The other primaries of a slot that moves; undefined if it does not. */
+  /**
+   * Returns the primaries on the other side of a slot's migration, or undefined if the slot is not
+   * migrating.
+   */
   otherSide(keyspace: Keyspace, slot: Slot): OtherSide | undefined;
-  /** Whether the other side of the slot is to have it next, and takes copies for that. */
+  /** Whether the slot is in the filling stage, in which its next primaries are receiving copies. */
   isFilling(slot: Slot): boolean;
-  /** The epoch since which a slot that moves has had its primaries; 0 if it had them before. */
+  /**
+   * Returns the epoch since which a migrating slot has had its current primaries, or 0 if it had
+   * them before the migration.
+   */
   ledSince(slot: Slot): number;
-  /** Whether the member takes part: it has neither left for good nor been declared lost. */
+  /**
+   * Whether the member is still part of the cluster: it has neither left permanently nor been
+   * declared lost.
+   */
   isPresent(member: MemberIndex): boolean;
-  /** Whether slots move on without waiting for the member, which is down; not those it holds. */
+  /**
+   * Whether the member is down and migrations proceed without waiting for it, except for the slots
+   * that it replicates.
+   */
   isAway(member: MemberIndex): boolean;
-  /** Members that replace absent primaries, in order of preference, each on a host of its own. */
+  /**
+   * Returns the members that replace unreachable primaries, in order of preference, each on a
+   * distinct host.
+   */
   fallbacks(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
   isAlive(member: MemberIndex): boolean;
-  /** Whether the member does not seem alive only because this node has just started. */
+  /** Whether the member seems down only because this node has just started. */
   isUnknown(member: MemberIndex): boolean;
-  /** Whether no member started before this node did, apart from the time that a start takes. */
+  /** Whether no member started before this node, allowing for the time that startup takes. */
   startedTogether(): boolean;
-  /** Whether any live member serves requests, by its latest heartbeat. */
+  /** Whether any live member is serving client requests, according to its latest heartbeat. */
   hasClients(): boolean;
-  /** Whether a live member answers too slowly to be asked first. */
+  /** Whether a live member responds too slowly to be tried first. */
   isSlow(member: MemberIndex): boolean;
-  /** Whether the member has announced that it takes no writes. Writes prefer other members. */
+  /** Whether the member has announced that it accepts no writes. Writes prefer other members. */
   isDiskFull(member: MemberIndex): boolean;
   /** Whether the member has announced that it is fetching slots. Batches prefer other members. */
   isRebuilding(member: MemberIndex): boolean;
@@ -79,24 +102,30 @@ export interface ClusterView {
   dataCenterOf(member: MemberIndex): string;
   /** The number of the member's node in dots and hints. */
   nodeNumber(member: MemberIndex): number;
-  /** Undefined if no member of this cluster has that number. */
+  /** Returns the member with this node number, or undefined if there is none. */
   memberNumbered(number: number): MemberIndex | undefined;
-  /** Milliseconds since 1970 by the common clock of the cluster, which decides what has expired. */
+  /** Returns the cluster time in milliseconds since 1970, which decides what has expired. */
   wallMs(): number;
-  /** Values that expired before this time may be erased; 0 while too few clocks are known. */
+  /**
+   * Returns the time before which expired values may be erased, or 0 while too few clocks are
+   * known.
+   */
   erasableMs(): number;
 }
 
-/** Primaries that need the writes of a slot too, and the keyspace as limited for them. */
+/**
+ * The primaries on the other side of a migration, which also need the slot's writes, and the
+ * keyspace with N, R and W capped for them.
+ */
 export interface OtherSide {
   readonly keyspace: Keyspace;
   readonly primaries: readonly MemberIndex[];
 }
 
 /**
- * The fallbacks that are available at the moment, in order of preference; none if the keyspace is
- * strict. Members with a full disk come last, since they may have room again. With `dataCenter`,
- * only members of that data center. Each member is checked when the generator reaches it.
+ * Yields the currently available fallbacks in order of preference, or none if the keyspace is
+ * strict. Members with a full disk come last, because they may have room again. With `dataCenter`,
+ * yields only members of that data center. Each member is checked when the generator reaches it.
  */
 export function* availableFallbacks(
   view: ClusterView,
@@ -117,7 +146,7 @@ export function* availableFallbacks(
   yield* full;
 }
 
-/** Whether another member could keep a write in place of `primary` at the moment. */
+/** Whether another member could currently store a write in place of `primary`. */
 export function hasFallback(
   view: ClusterView,
   keyspace: Keyspace,
@@ -129,8 +158,8 @@ export function hasFallback(
 }
 
 /**
- * The members that coordinate if no primary seems alive; none if the keyspace is strict. There are
- * at most N, because each of them may create dots for writes of the slot.
+ * Returns the members that coordinate if no primary seems alive, or none if the keyspace is strict.
+ * There are at most N, because each of them may create dots for writes of the slot.
  */
 export function fallbackCoordinators(
   view: ClusterView,
@@ -140,7 +169,7 @@ export function fallbackCoordinators(
   return keyspace.isSloppy ? view.fallbacks(keyspace, slot).slice(0, keyspace.n) : [];
 }
 
-/** The members that may coordinate requests of the slot at the moment. */
+/** Returns the members that may currently coordinate requests for the slot. */
 export function coordinators(
   view: ClusterView,
   keyspace: Keyspace,
@@ -151,7 +180,10 @@ export function coordinators(
   return others.length > 0 ? others : view.primaries(keyspace, slot);
 }
 
-/** The data center from which a fallback for `primary` must come; undefined if any will do. */
+/**
+ * Returns the data center from which a fallback for `primary` must come, or undefined if any is
+ * allowed.
+ */
 export function fallbackDataCenter(
   view: ClusterView,
   { copies }: Keyspace,
@@ -160,7 +192,7 @@ export function fallbackDataCenter(
   return copies === undefined ? undefined : view.dataCenterOf(primary);
 }
 
-/** The same members, with those of this node's data center first. */
+/** Returns the members reordered so that those in this node's data center come first. */
 export function localFirst(
   view: ClusterView,
   members: readonly MemberIndex[],
@@ -193,34 +225,46 @@ export function byDataCenter(
 
 export type Answer = Reply | Lost;
 
-/** No reply will arrive. If `wasSent` is false, the request certainly never reached the member. */
+/**
+ * Means that no response will arrive. If `wasSent` is false, the request certainly never reached
+ * the member.
+ */
 export interface Lost {
   readonly kind: 'lost';
   readonly wasSent: boolean;
 }
 
-/** Sent to some of the members. Each of them yields an answer, or counts as lost. */
+/**
+ * A request to one or more members, with its timeout and callbacks. Each member either responds or
+ * counts as lost.
+ */
 export interface Question {
   readonly request: Request;
-  /** Time in milliseconds after which members that have not answered count as lost. */
+  /** Timeout in milliseconds, after which members that have not responded count as lost. */
   readonly budgetMs: number;
-  /** Called once for each member that was asked, and never within ask() itself. */
+  /**
+   * Called once for each member that the request was sent to, and never synchronously within ask().
+   */
   readonly onAnswer: (member: MemberIndex, answer: Answer) => void;
   /**
-   * If a member has not answered after this many milliseconds, onSlow is called once, soon after.
+   * If a member has not responded after this many milliseconds, onSlow is called once, shortly
+   * afterwards.
    */
   readonly slowAfterMs?: number;
   readonly onSlow?: () => void;
   /**
-   * Whether to wait even if the connection breaks, which calls onSlow. A member that lives may
-   * still carry out what it was asked for, and its answer comes on a connection of its own.
+   * Whether to keep waiting if the connection breaks, in which case onSlow is called. A live member
+   * may still execute the request, and it sends its response on its own connection.
    */
   readonly isPatient?: boolean;
-  /** Whether it is sent before the end of the turn, with all that waits for the same member. */
+  /**
+   * Whether the request is sent before the end of the event-loop tick, along with everything queued
+   * for the same member.
+   */
   readonly leavesAtOnce?: boolean;
 }
 
-/** A question that another member may pass on, because its request is idempotent. */
+/** A call that another member may relay, because its request is idempotent. */
 export interface PassedQuestion extends Question {
   readonly request: PassedRequest;
 }
@@ -231,29 +275,32 @@ export interface Asking {
 
 export interface Peers extends Asking {
   /**
-   * What others hear when they ask this node for its clock: the milliseconds of its monotonic one,
-   * since a time that is another one after each start.
+   * Returns the clock value that this node reports to peers: monotonic milliseconds from an origin
+   * that differs after each start.
    */
   clockMs(): number;
   /**
-   * Whether the member supports the capability, according to its latest frame. That answer stays
-   * while the member is down. Undefined if no frame of it has arrived since this node started.
+   * Whether the member supports the capability, according to its latest frame. The result is
+   * retained while the member is down. Returns undefined if no frame from the member has arrived
+   * since this node started.
    */
   supports(member: MemberIndex, capability: Capability): boolean | undefined;
   /**
-   * Whether all members support the capability, including those that are down: false if one is
-   * known to lack it, otherwise undefined if one has not been heard.
+   * Whether all members support the capability, including members that are down. Returns false if
+   * any member is known not to support it, and otherwise undefined if any member's support is
+   * unknown.
    */
   allSupport(capability: Capability): boolean | undefined;
   /**
-   * Like ask(), for members behind a link that the request should cross only once: one of them is
-   * asked and passes the request on to the others, and each answers for itself. A member that does
-   * not answer in the usual time, or whose relay is lost, is asked directly.
+   * Like ask(), for members behind a link that the request should cross only once. One member
+   * receives the request and relays it to the other members, and each responds directly. If a
+   * member does not respond in the usual time, or its relay is lost, the request is sent to it
+   * directly.
    */
   askThrough(members: readonly MemberIndex[], question: PassedQuestion): void;
 }
 
-/** Asks one member. Never rejects. */
+/** Sends a request to one member and resolves with its response. Never rejects. */
 export function answerOf(
   peers: Asking,
   member: MemberIndex,

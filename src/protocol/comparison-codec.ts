@@ -1,5 +1,6 @@
-// The encoding of the fields of the messages that replicas exchange in the background: comparisons,
-// purge rounds, flushes and moves of slots. message-codec.ts encodes their kinds.
+// Encodes the fields of the messages that replicas exchange in the background: anti-entropy
+// comparisons, purge rounds, flushes and slot migrations. message-codec.ts encodes the message
+// kinds.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../base/ids.ts';
@@ -145,7 +146,7 @@ function readKeyVersion(r: ByteReader): KeyVersion {
   return { key: r.bytes(), version: readVersion(r) };
 }
 
-// Purge rounds and digest snapshots.
+// Codecs for purge rounds and digest snapshots.
 
 export function writePurgeRequest(w: ByteWriter, request: PurgeRequest): void {
   w.u8(request.keyspace);
@@ -242,7 +243,8 @@ function readSlotVectors(r: ByteReader): SlotWatermark[] {
   });
 }
 
-// Flushes, and the purge rounds of release 967a4e78, which are decoded only to be refused.
+// Flush requests, and the purge-round requests of release 967a4e78, which are decoded only in order
+// to reject them.
 
 export type RoundRequest = OpenRequest | RaiseRequest | BeginFlushRequest | FlushRequest;
 
@@ -279,7 +281,7 @@ export function readFlushPosition(r: ByteReader): Position {
   return { kind: 'position', token: r.u32(), last: readDot(r) };
 }
 
-// Slots that move.
+// Requests for slot migration.
 
 type MoveRequest = CopyRequest | TopologyRequest;
 type MoveReply = Extract<Reply, { kind: 'watermarks' | 'copies' | 'topology' }>;

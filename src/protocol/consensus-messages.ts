@@ -1,22 +1,22 @@
-// The messages by which voters decide the next decree (consensus/), with the encoding of their
-// fields. message-codec.ts encodes their kinds.
+// The Paxos messages with which voters make the next topology decision (consensus/), and the
+// encoding of their fields. message-codec.ts encodes the message kinds.
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 
-/** A value that the cluster has agreed on. There is one for each epoch. */
+/** A value that the cluster has agreed on. There is one decision per epoch. */
 export interface Decree {
   readonly epoch: number;
   readonly value: Buffer;
 }
 
-/** Names an attempt to decide an epoch. No two attempts have the same ballot. */
+/** Identifies an attempt to decide an epoch. No two attempts have the same ballot. */
 export interface Ballot {
   readonly round: number;
   /** Number of the node that makes the attempt. */
   readonly node: number;
 }
 
-/** The value that a voter has accepted last, and in which attempt. */
+/** The value that a voter accepted most recently, and the ballot in which it did so. */
 export interface Accepted {
   readonly ballot: Ballot;
   readonly value: Buffer;
@@ -25,29 +25,38 @@ export interface Accepted {
 interface Attempt {
   readonly epoch: number;
   readonly ballot: Ballot;
-  /** The birth of the voter, as named by the decree before. */
+  /** The voter's acceptor disk id, as recorded in the previous topology decision. */
   readonly birth: number;
 }
 
 export type DecreeRequest =
   /**
-   * Promise to accept nothing of earlier attempts. Reply: `promised` when that is durable,
-   * `outvoted`, `birth` or `decided`.
+   * Asks the voter to promise not to accept earlier ballots. The response is `promised` once the
+   * promise is durable, or `outvoted`, `birth` or `decided`.
    */
   | (Attempt & { readonly kind: 'prepare' })
-  /** Accept this value. Reply: `accepted` when that is durable, or one of the others. */
+  /**
+   * Asks the voter to accept a value. The response is `accepted` once the value is durable, or
+   * `outvoted`, `birth` or `decided`.
+   */
   | (Attempt & { readonly kind: 'accept'; readonly value: Buffer })
-  /** Tell the birth of your directory. Reply: `birth`, when it is durable. */
+  /** Requests the node's acceptor disk id. The response is `birth`, once the id is durable. */
   | { readonly kind: 'read-birth' };
 
 export type DecreeReply =
   | { readonly kind: 'promised'; readonly accepted: Accepted | undefined }
   | { readonly kind: 'accepted' }
-  /** The voter has promised a later attempt, or knows that the epoch is decided but not how. */
+  /**
+   * The voter has promised a later ballot, or knows that the epoch is decided but does not know the
+   * value.
+   */
   | { readonly kind: 'outvoted'; readonly ballot: Ballot }
-  /** The latest decree that the node has taken: that of the epoch in question, or a later one. */
+  /** The latest decision that the node has adopted, for the requested epoch or a later epoch. */
   | (Decree & { readonly kind: 'decided' })
-  /** The birth of the node's directory, which is not the one that was asked for a vote. */
+  /**
+   * The node's acceptor disk id. In response to a vote request, it means that the request named a
+   * different disk.
+   */
   | { readonly kind: 'birth'; readonly birth: number };
 
 export function writeDecreeRequest(w: ByteWriter, request: DecreeRequest): void {

@@ -44,7 +44,7 @@ export function oneOf<const T>(list: readonly T[], index: number, what: string):
   return list[index] as T;
 }
 
-// Fields of many messages.
+// Codecs for fields that many messages share.
 
 export function writeSlotAt(w: ByteWriter, at: SlotAt): void {
   w.u8(at.keyspace);
@@ -55,7 +55,7 @@ export function readKeyspace(r: ByteReader): KeyspaceNumber {
   return r.u8() as KeyspaceNumber;
 }
 
-/** Throws BAD_BYTES. */
+/** Reads a slot number. Throws BAD_BYTES if it is out of range. */
 export function readSlot(r: ByteReader): Slot {
   const slot = r.u16();
   if (slot >= SLOT_COUNT) throw badBytes(`there is no slot ${slot}`);

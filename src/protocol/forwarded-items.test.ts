@@ -18,7 +18,10 @@ import { PlainValue } from './request.ts';
 
 const FUZZ = { numRuns: 1_000, seed: 1 };
 const receipt = { nodes: [], fallbacks: [], durability: 'fsync', epoch: 3 } as const;
-/** Not executed; missing; found "v", which expires at 9; written. All contexts are empty. */
+/**
+ * Four encoded results: not executed, missing, found ("v", expiring at 9), and written. All
+ * contexts are empty.
+ */
 const RESULTS = Buffer.from('00' + '010000' + '020000090102050176' + '0300000102', 'hex');
 
 function decode(results: Buffer, corrected: number[] = []) {
@@ -48,7 +51,7 @@ function readEntries(entries: Buffer): string[] {
   return found;
 }
 
-test('forwarded requests are read as they were written, and other bytes are refused', () => {
+test('forwarded requests round-trip, and malformed bytes are rejected', () => {
   const [items, key, value] = [new BatchItems(), new KeySpan(), new PlainValue()];
   key.pointAt(Buffer.from('k'));
   addGetItem(items, key);
@@ -61,7 +64,7 @@ test('forwarded requests are read as they were written, and other bytes are refu
   fc.assert(fc.property(mutants([items.view()]), read), FUZZ);
 });
 
-test('results become outcomes unless they are corrected, and other bytes are refused', () => {
+test('results decode to outcomes unless corrected, and malformed bytes are rejected', () => {
   const kinds = (corrected: number[]) => decode(RESULTS, corrected).map((each) => each?.kind);
   deepEqual(kinds([]), [undefined, 'missing', 'found', 'ok']);
   deepEqual(kinds([2]), [undefined, 'missing', undefined, 'ok']);
@@ -73,7 +76,7 @@ test('results become outcomes unless they are corrected, and other bytes are ref
   fc.assert(fc.property(mutants([RESULTS]), read), FUZZ);
 });
 
-test('entries of direct reads are read as they were written, and other bytes are refused', () => {
+test('direct-read entries round-trip, and malformed bytes are rejected', () => {
   const [w, content] = [new ByteWriter(), new ByteSpan()];
   writeEntry(w, 300, 0, content);
   content.pointAt(Buffer.from('object'));

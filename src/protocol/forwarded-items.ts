@@ -1,5 +1,5 @@
-// The encoding of plain requests that a node forwards in a batch (`coordinate-many`), and of their
-// results (`coordinated-many`).
+// The encoding of fast-path requests that a node forwards in a batch (`coordinate-many`), and of
+// their results (`coordinated-many`).
 //
 //   item     as in batch-items.ts; its bytes are   u8 0                            a get
 //                                                  u8 1 | f64 expiry | value       a put
@@ -9,9 +9,10 @@
 //            u8 2 | varint receipt | context | live value              the key was found
 //            u8 3 | varint receipt | context | dot                     the put was written
 //
-// The coordinator encodes each result as soon as it expects it, in the order of the items. The few
+// The coordinator encodes each expected result immediately, in the order of the items. The few
 // results that turn out differently are listed as corrections. Results refer to receipts by index,
-// and receipts to node ids by index, because the requests of one batch share a few of each.
+// and receipts to node ids by index, because the requests of one batch share only a few receipts
+// and ids.
 
 import { ByteReader, type ByteSpan, type ByteWriter, badBytes } from '../base/bytes.ts';
 import type { NodeId } from '../base/ids.ts';
@@ -33,7 +34,7 @@ export const OPERATIONS = { get: 0, put: 1, delete: 2 } as const;
 export type Operation = keyof typeof OPERATIONS;
 export const RESULTS = { notExecuted: 0, missing: 1, found: 2, written: 3 } as const;
 
-/** The operation and the expiry. */
+/** Size of a put item's header: the operation and the expiry. */
 const PUT_HEAD_BYTES = 9;
 const SETTLED = Promise.resolve();
 
@@ -56,7 +57,7 @@ export function addPutItem(items: BatchItems, key: KeySpan, value: PlainValue): 
   items.end(at, value.copyTo(buffer, buffer.writeDoubleBE(value.expiresAt, at + 1)));
 }
 
-/** The operation of an item with these bytes; undefined if they are malformed. */
+/** Returns the operation of an item, or undefined if its bytes are malformed. */
 export function readOperation({ bytes, from, length }: ByteSpan): Operation | undefined {
   if (length === 1 && bytes[from] === OPERATIONS.get) return 'get';
   if (length === 1 && bytes[from] === OPERATIONS.delete) return 'delete';
@@ -65,7 +66,7 @@ export function readOperation({ bytes, from, length }: ByteSpan): Operation | un
   return Number.isSafeInteger(expiresAt) && expiresAt >= 0 ? 'put' : undefined;
 }
 
-/** Points `value` at the value of a put with these bytes. */
+/** Decodes a put item by pointing `value` at the value inside it. */
 export function readPutItem({ bytes, from, length }: ByteSpan, value: PlainValue): PlainValue {
   value.expiresAt = bytes.readDoubleBE(from + 1);
   value.pointAt(bytes, from + PUT_HEAD_BYTES, length - PUT_HEAD_BYTES);
@@ -73,8 +74,8 @@ export function readPutItem({ bytes, from, length }: ByteSpan, value: PlainValue
 }
 
 /**
- * The outcomes in the order of the items; undefined for a request that was not executed. Values are
- * views of the reply. Throws BAD_BYTES.
+ * Returns the outcomes in the order of the items, with undefined for a request that was not
+ * executed. Values are views of the response buffer. Throws BAD_BYTES.
  */
 export function decodeOutcomes(reply: CoordinatedMany): (GetOutcome | WriteOutcome | undefined)[] {
   const receipts = reply.receipts.map(toSettledReceipt);
@@ -115,7 +116,10 @@ function readResult(
   }
 }
 
-/** The forwarding node learns nothing about replicas that answer after the reply has left. */
+/**
+ * Marks a receipt as settled, because the forwarding node never learns of replicas that acknowledge
+ * after the response was sent.
+ */
 function toSettledReceipt({ nodes, fallbacks, durability, epoch }: Receipt): WriteReceipt {
   return { nodes, fallbacks, durability, epoch, settled: SETTLED };
 }

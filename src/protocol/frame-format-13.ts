@@ -4,10 +4,10 @@
 //   varint epoch, padded with five redundant bytes │ ANNOUNCEMENT │ bytes capabilities
 //   ANNOUNCEMENT │ bytes cluster UUID, both only if the sender has one
 //
-// Format 13 has no field for capabilities. Its releases infer the first five from the number of
-// padding bytes, and a varint has no room for more. The full set therefore travels in a first
-// message that those releases decode and then drop in silence: a `relayed` copy whose requester is
-// not a member. The UUID travels in a second such message.
+// Format 13 has no field for capabilities. Releases that use it infer the first five from the
+// number of padding bytes, and a varint has no room for more. The full set therefore travels in a
+// first message that those releases decode and then silently drop: a `relayed` copy whose requester
+// is not a member. The UUID travels in a second such message.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { UUID_BYTES } from '../base/ids.ts';
@@ -22,8 +22,9 @@ const SETS_BY_PADDING = [0, 1, 2, 3, 4, 5].map((bytes) => CapabilitySet.of(PADDE
 const EPOCH_PADDED_MAX = 2 ** 21;
 
 /**
- * A `relayed` message with id 0 and the requester 2^32 − 1, which is no node number: a `store-copy`
- * for the empty key in slot 0 of keyspace 0, up to its object. The capabilities are that object.
+ * The start of a `relayed` message with id 0 and the requester 2^32 − 1, which is not a node
+ * number: a `store-copy` for the empty key in slot 0 of keyspace 0. The capabilities follow as its
+ * object.
  */
 const ANNOUNCEMENT = Buffer.from(
   '05' + '00000000' + 'ffffffff' + '00' + '00' + '0000' + '00',
@@ -58,7 +59,7 @@ export function writeFormat13(
   w.bytes(clusterUuid);
 }
 
-/** Throws BAD_BYTES. */
+/** Reads the end of a format 13 header. Throws BAD_BYTES. */
 export function readFormat13(r: ByteReader): HeaderEnd {
   const from = r.at;
   const epoch = r.varint();

@@ -59,7 +59,7 @@ test('successive changes of a key add up to the digest of its last context', () 
   fc.assert(check);
 });
 
-test('another key, keyspace, context or cluster has another digest', () => {
+test('a different key, keyspace, context or cluster gives a different digest', () => {
   const copies = fc.tuple(fc.nat(3), keys, contexts);
   const check = fc.property(copies, copies, (a, b) => {
     fc.pre(a[2].length > 0 && JSON.stringify(a) !== JSON.stringify(b));
@@ -73,7 +73,7 @@ test('an empty context has the digest 0', () => {
   deepEqual(digestOf(7, at, []), { high: 0, low: 0 });
 });
 
-test('the sum over encoded copies is that over decoded ones', () => {
+test('digests of encoded copies equal the digests of the decoded copies', () => {
   const sum = new DigestSum();
   const span = new ByteSpan();
   const sides = fc.tuple(contexts, contexts);

@@ -1,4 +1,4 @@
-// The shape of the hash tree over all slots, by which replicas find the slots that differ. Its
+// The shape of the hash tree over all slots, which replicas use to find the slots that differ. Its
 // nodes are numbered level by level:
 //
 //   0 ───► 1 … 32 ───────► 33 … 288 ─────► 289 … 2,336 ──► 2,337 … 18,720
@@ -29,7 +29,8 @@ export const ROOT: TreeNode = 0;
 export const ROOT_FAN_OUT = 32;
 export const FAN_OUT = 8;
 /**
- * The first node over 64 slots. The engine can tell whether any slot of such a group has changed.
+ * The first tree node that covers 64 slots. The engine tracks whether any slot of such a group has
+ * changed.
  */
 export const FIRST_OF_64 = 33;
 export const FIRST_LEAF = 2_337;
@@ -41,7 +42,7 @@ export const BUCKET_COUNT = 32;
 export const BUCKET_HASHES = 2 ** 32 / BUCKET_COUNT;
 export const BUCKETS_BYTES = BUCKET_COUNT * DIGEST_BYTES;
 
-/** Of the digest of one key, once two buckets differ. */
+/** Size of the fingerprint of one key's digest, which is compared once two buckets differ. */
 export const FINGERPRINT_BYTES = 3;
 
 export function isLeaf(node: TreeNode): boolean {
@@ -56,7 +57,7 @@ export function slotOfLeaf(node: TreeNode): Slot {
   return (node - FIRST_LEAF) as Slot;
 }
 
-/** `node` must not be a leaf. */
+/** Returns the first child of `node`, which must not be a leaf. */
 export function firstChildOf(node: TreeNode): TreeNode {
   return node === ROOT ? 1 : ROOT_FAN_OUT + 1 + FAN_OUT * (node - 1);
 }
@@ -79,7 +80,7 @@ export function* differingPlaces(ours: Buffer, theirs: Buffer): Generator<number
 // Copies with equal contexts have equal siblings (causality/siblings.ts), so the values do not
 // matter. The digest of a slot is the XOR of the digests of its keys.
 //
-// The digest consists of two halves of 32 bits, each mixed and finished as in MurmurHash3 (Appleby
+// The digest consists of two 32-bit halves, each mixed and finalized as in MurmurHash3 (Appleby
 // 2011, public domain). `seed` differs between clusters, so that a client that can only choose keys
 // cannot construct equal digests.
 
@@ -113,10 +114,10 @@ export class DigestSum implements Digest {
   low = 0;
   #keyHigh = 0;
   #keyLow = 0;
-  /** Offset of what is read next. */
+  /** Offset of the next byte to read. */
   #at = 0;
 
-  /** Starts from 0 with this key. */
+  /** Resets the sum to 0 for a new key. */
   begin(seed: number, keyspace: KeyspaceNumber, { bytes, from, length }: ByteSpan): void {
     let high = mixHigh(seed, keyspace);
     let low = mixLow(~seed, length);
@@ -130,7 +131,10 @@ export class DigestSum implements Digest {
     this.low = 0;
   }
 
-  /** Adds the copy whose encoded object starts at `from`. It must be valid: it is not checked. */
+  /**
+   * Adds the copy whose encoded object starts at `from`. The encoding is not checked and must be
+   * valid.
+   */
   add(bytes: Buffer, from: number): void {
     // The first byte is the format of the object.
     this.#at = from + 1;

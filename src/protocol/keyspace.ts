@@ -11,9 +11,8 @@ import { type ConsistencyLevel, majority } from './consistency-level.ts';
 import type { SizeLimit } from './size-limit.ts';
 
 /**
- * What happens to concurrent values. `siblings`: all are kept. `latest`: the one with the latest
- * hybrid time is kept. `merge`: all are kept, and a read returns what a merge function makes of
- * them.
+ * How concurrent values are handled. `siblings`: all are kept. `latest`: the value with the latest
+ * hybrid time is kept. `merge`: all are kept, and a read returns the result of a merge function.
  */
 export type ConflictRule = 'latest' | 'siblings' | 'merge';
 
@@ -24,28 +23,37 @@ export type ConflictRule = 'latest' | 'siblings' | 'merge';
  */
 export type Durability = 'fsync' | 'interval';
 
-/** Number of copies, at least 1, by name of the data center. */
+/** Maps a data center name to its number of copies, at least 1. */
 export type Copies = Readonly<Record<string, number>>;
 
-/** The numbers above are reserved for the storage engine, for example for hints. */
+/**
+ * The highest user keyspace number. Higher numbers are reserved for the storage engine, for example
+ * for hints.
+ */
 export const KEYSPACE_NUMBER_MAX = 253;
 
-/** Sets of replicas are the bits of a 32-bit integer. No cluster needs more copies. */
+/**
+ * Maximum replication factor, because replica sets are stored as the bits of a 32-bit integer. No
+ * cluster needs more copies.
+ */
 export const COPIES_MAX = 31;
 
 export interface Keyspace {
   readonly number: KeyspaceNumber;
   readonly name: string;
-  /** Number of copies of each key, each on a host of its own; 1 … COPIES_MAX. */
+  /** Number of copies of each key, each on a distinct host; 1 … COPIES_MAX. */
   readonly n: number;
-  /** Number of copies in each data center, n in total. Undefined: in any data center. */
+  /**
+   * Number of copies in each data center, n in total. If undefined, copies may be in any data
+   * center.
+   */
   readonly copies?: Copies | undefined;
-  /** Number of answers that a read waits for. */
+  /** Number of responses that a read waits for. */
   readonly r: ConsistencyLevel;
-  /** Number of copies that a write waits for, each as durable as `durability` says. */
+  /** Number of copies that a write waits for, each as durable as `durability` requires. */
   readonly w: ConsistencyLevel;
   readonly conflictRule: ConflictRule;
-  /** Defined if and only if the conflict rule is `merge`. */
+  /** The merge rule. It is defined if and only if the conflict rule is `merge`. */
   readonly merge?: MergeRule | undefined;
   /**
    * Whether each read and write happens at one moment for everybody (leader/linear-keys.ts).
@@ -58,26 +66,27 @@ export interface Keyspace {
   /** Default time to live in milliseconds; 0: values do not expire. */
   readonly ttlMs: number;
   readonly limits: ObjectLimits;
-  /** A size limit of its own; see also sharesSizeLimit(). */
+  /** The keyspace's own size limit; see also sharesSizeLimit(). */
   readonly sizeLimit?: SizeLimit | undefined;
 }
 
 /**
- * Limits of one object. They apply to writes of clients. Merge, read repair and hinted handoff may
+ * Limits of one object. They apply to client writes. Merge, read repair and hinted handoff may
  * exceed them, so that replicas can always converge.
  */
 export interface ObjectLimits {
-  /** An object with more siblings is logged and counted. */
+  /** An object with more siblings than this threshold is logged and counted. */
   readonly siblingsWarned: number;
-  /** A write that would add a sibling beyond this number is refused. */
+  /** A write that would add a sibling beyond this number is rejected. */
   readonly siblingsMax: number;
-  /** The same limit for the encoded object with all its siblings, in bytes. */
+  /** Maximum size of the encoded object with all its siblings, in bytes. */
   readonly objectBytesMax: number;
 }
 
 /**
- * The numbers of siblings are Riak's: clients that write with the context of their reads cause only
- * a handful. The size leaves room for the largest value that the servers accept, and its context.
+ * The sibling limits are the same as Riak's: clients that write with the context of their reads
+ * cause only a handful of siblings. The size limit leaves room for the largest value that the
+ * servers accept, plus its context.
  */
 export const DEFAULT_LIMITS: ObjectLimits = {
   siblingsWarned: 25,
@@ -89,17 +98,17 @@ export const DEFAULT_LIMITS: ObjectLimits = {
 export const DATABASES = 16;
 
 /**
- * Whether the keyspace is a Redis database without a configuration: its name is then its number,
- * which no other keyspace can have as its name. Most of these stay empty and must cost nothing.
- * Nodes of earlier versions do not know them.
+ * Whether the keyspace is an unconfigured Redis database. Its name is then its number, which no
+ * other keyspace can use as a name. Most such databases stay empty and must cost nothing. Nodes of
+ * earlier releases do not know them.
  */
 export function isPlainDatabase({ number, name }: Pick<Keyspace, 'number' | 'name'>): boolean {
   return name === String(number);
 }
 
 /**
- * Whether `maxmemory` counts and evicts the keys of the keyspace: it does for the databases that
- * every cluster has. A keyspace that an operator has added is never evicted by surprise.
+ * Whether `maxmemory` counts and evicts the keys of the keyspace. It does so for the databases that
+ * every cluster has. A keyspace that an operator has added is never evicted implicitly.
  */
 export function sharesSizeLimit(keyspace: Keyspace): boolean {
   const { number, name, isLinearizable, sizeLimit } = keyspace;
@@ -136,8 +145,8 @@ export const SIBLINGS_KEYSPACE: Keyspace = {
   number: 1 as KeyspaceNumber,
   name: 'siblings',
   conflictRule: 'siblings',
-  // Three coordinators may each fill an object before they hear of each other, and the merged
-  // object must fit into one frame between nodes.
+  // Three coordinators may each fill an object before they see each other's writes, and the merged
+  // object must fit into one inter-node frame.
   limits: { ...DEFAULT_LIMITS, objectBytesMax: 7 * 1024 * 1024 },
 };
 
@@ -150,9 +159,9 @@ export function resolved({ conflictRule }: Keyspace, object: StoredObject): Stor
 }
 
 /**
- * The keyspace with N, R and W capped to a topology with `hosts` hosts. With a single data center,
- * all copies are in it. Copies that were configured per data center are not capped: placement
- * refuses them if they are impossible.
+ * Returns the keyspace with N, R and W capped to a topology with `hosts` hosts. With a single data
+ * center, all copies are placed in it. Copies that were configured per data center are not capped,
+ * because placement rejects them if they are impossible.
  */
 export function cappedTo(
   keyspace: Keyspace,
@@ -168,8 +177,8 @@ export function cappedTo(
 }
 
 /**
- * The R of a read that misses no acknowledged write. No read of a linearizable keyspace does, and
- * it takes no levels.
+ * Returns the R with which a read sees every acknowledged write. Returns undefined for a
+ * linearizable keyspace, where every read does so and consistency levels are not accepted.
  */
 export function sureLevel({ isLinearizable }: Keyspace): 'quorum' | undefined {
   return isLinearizable ? undefined : 'quorum';
@@ -183,7 +192,7 @@ export function keyspaceCalled(keyspaces: readonly Keyspace[], called: string): 
   throw noSuchKeyspace(keyspaces, called);
 }
 
-/** Throws NO_SUCH_KEYSPACE. */
+/** Finds a keyspace by its number. Throws NO_SUCH_KEYSPACE. */
 export function keyspaceNumbered(keyspaces: readonly Keyspace[], number: KeyspaceNumber): Keyspace {
   for (const keyspace of keyspaces) if (keyspace.number === number) return keyspace;
   throw noSuchKeyspace(keyspaces, String(number));
@@ -194,7 +203,10 @@ function noSuchKeyspace(keyspaces: readonly Keyspace[], called: string): KvorumE
   return new KvorumError('NO_SUCH_KEYSPACE', message, `There are: ${namesOf(keyspaces)}.`);
 }
 
-/** For example `default (0), siblings (1), and the databases up to 15`. */
+/**
+ * Formats the keyspaces for a message, for example `default (0), siblings (1), and the databases up
+ * to 15`.
+ */
 export function namesOf(keyspaces: readonly Keyspace[]): string {
   const named = keyspaces.filter((each) => !isPlainDatabase(each));
   const names = named.map(({ number, name }) => `${name} (${number})`).join(', ');

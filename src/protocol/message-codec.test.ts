@@ -293,18 +293,18 @@ const REPLIES: Reply[] = [
 ];
 
 for (const request of REQUESTS) {
-  test(`a ${request.kind} request survives the wire`, () => {
+  test(`a ${request.kind} request round-trips`, () => {
     assert.deepEqual(overTheWire(writeRequest, readRequest, request), request);
   });
 }
 
 for (const reply of REPLIES) {
-  test(`a ${reply.kind} reply survives the wire`, () => {
+  test(`a ${reply.kind} response round-trips`, () => {
     assert.deepEqual(overTheWire(writeReply, readReply, reply), reply);
   });
 }
 
-/** As commit 6e9e787 numbers them. */
+/** The error codes in the order in which commit 6e9e787 numbers them. */
 const FIRST_CODES =
   'BAD_BYTES BAD_CONTEXT BAD_MERGE BAD_OPTION CLOSED CORRUPTION DIRECTORY_LOCKED DISK_FULL ' +
   'FOREIGN_DIRECTORY HINTS_FULL INDETERMINATE IO_ERROR JOB_FAILED KEY_TOO_LONG ' +
@@ -312,12 +312,12 @@ const FIRST_CODES =
   'NO_SUCH_KEYSPACE OLDER_FORMAT OVERLOADED PLACEMENT_IMPOSSIBLE PORT_IN_USE ' +
   'TOO_MANY_SIBLINGS UNLAWFUL_MERGE UNREACHABLE VALUE_TOO_LARGE';
 
-test('error codes keep their numbers, by which nodes of other releases read them', () => {
+test('error codes keep their wire numbers across releases', () => {
   const first = FIRST_CODES.split(' ');
   assert.deepEqual(ERROR_CODES.slice(0, first.length), first);
 });
 
-test('any bytes are a message or BAD_BYTES, never anything else', () => {
+test('arbitrary bytes decode to a message or throw BAD_BYTES', () => {
   const bytes = fc.uint8Array({ maxLength: 60 });
   fc.assert(
     fc.property(bytes, (raw) => {
@@ -333,7 +333,7 @@ test('any bytes are a message or BAD_BYTES, never anything else', () => {
   );
 });
 
-test('a mutated message is one, or BAD_BYTES', () => {
+test('a mutated message decodes to a message or throws BAD_BYTES', () => {
   const requests = REQUESTS.map((request) => encoded(writeRequest, request));
   const replies = REPLIES.map((reply) => encoded(writeReply, reply));
   const readers = [
@@ -351,7 +351,7 @@ test('a mutated message is one, or BAD_BYTES', () => {
   }
 });
 
-test('a message cut short is BAD_BYTES at every length', () => {
+test('a request truncated at any length throws BAD_BYTES', () => {
   for (const request of REQUESTS) {
     const bytes = encoded(writeRequest, request);
     for (let length = 0; length < bytes.length; length++) {

@@ -1,5 +1,6 @@
-// The encoding of requests and replies, drawn in docs/wire-protocol.md: a byte for the kind, then
-// the fields in the order in which they are written here. Decoded buffers are views of the input.
+// The encoding of requests and responses, as documented in docs/wire-protocol.md: one byte for the
+// kind, then the fields in the order in which they are written here. Decoded buffers are views of
+// the input.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES } from '../base/errors.ts';
@@ -89,7 +90,7 @@ const REQUEST_KINDS = [
   'compare-many',
   'prepare',
   'accept',
-  undefined, // nobody sends 19
+  undefined, // Kind 19 is unused.
   'read-birth',
   'read-watermarks',
   'exchange-topology',
@@ -128,7 +129,7 @@ const REPLY_KINDS = [
   'refused',
   'digests',
   'buckets',
-  undefined, // nobody asks for 10
+  undefined, // Kind 10 is unused.
   'raised',
   'position',
   'flushed',
@@ -177,7 +178,8 @@ export const BATCH_REPLIES = (['stored-many', 'compared-many', 'kept-many'] as c
 const CHANGES = ['put', 'delete', 'expire', 'edit', 'put-all'] as const;
 const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
 /**
- * Flag of a reply from a slot that is being rebuilt; bit 0 tells whether an optional field follows.
+ * Flags a response from a slot that is being rebuilt. Bit 0 indicates whether an optional field
+ * follows.
  */
 const REBUILDING = 2;
 const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;

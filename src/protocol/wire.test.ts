@@ -56,7 +56,7 @@ const MESSAGES: readonly Message[] = [
   { kind: 'relayed', questionId: 7, asker: 2 ** 21 - 1, request: COPY },
 ];
 
-/** What a node of release 967a4e78 supports. */
+/** The capabilities of a node of release 967a4e78. */
 const PREVIOUS: Capability[] = ['long-frames', 'batches', 'decrees', 'edits', 'transactions'];
 const NAMES = Object.keys(CAPABILITIES) as Capability[];
 
@@ -82,7 +82,9 @@ function bytesOf(message: Message): string {
   return w.copy().toString('hex');
 }
 
-/** An empty frame of this format, in which the bytes `hex` follow the sender's node number. */
+/**
+ * Returns an empty frame of this format, in which the bytes `hex` follow the sender's node number.
+ */
 function frameEndingIn(format: number, hex: string): Buffer {
   return Buffer.concat([Buffer.of(format), written([]).subarray(1, 17), Buffer.from(hex, 'hex')]);
 }
@@ -119,13 +121,13 @@ test('each capability has its own number, and its row in docs/wire-protocol.md',
   }
 });
 
-test('one member that lacks a capability outweighs members that were not heard', () => {
+test('one member without a capability outweighs members whose support is unknown', () => {
   equal(combineSupport([true, true]), true);
   equal(combineSupport([true, undefined]), undefined);
   equal(combineSupport([undefined, false, true]), false);
 });
 
-test('the previous release finds its padding, and a first message that it drops', () => {
+test('a format 13 frame has the padding and a first message that old releases drop', () => {
   const frame = written(MESSAGES, CapabilitySet.of(PREVIOUS));
   deepEqual(frame.subarray(0, 23), frameEndingIn(13, '838080808000'));
   const first = readMessage(new ByteReader(frame, 23));
@@ -161,7 +163,7 @@ test('a frame contains its header and its messages in order', () => {
   deepEqual(read(written(MESSAGES)), { header: HEADER, messages: MESSAGES });
 });
 
-test('the frame of docs/wire-protocol.md', () => {
+test('the example frame matches docs/wire-protocol.md', () => {
   const counted: Message = { kind: 'reply', questionId: 258, reply: { kind: 'count', count: 5 } };
   const w = new ByteWriter();
   const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
@@ -172,7 +174,7 @@ test('the frame of docs/wire-protocol.md', () => {
   deepEqual(read(Buffer.from(documented.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 
-test('the relay of docs/wire-protocol.md, and the relayed request', () => {
+test('the relay and the relayed request match docs/wire-protocol.md', () => {
   const request = { ...COPY, object: Buffer.from('any') };
   const relay: Message = { kind: 'relay', questionId: 258, targets: [9], request };
   const relayed: Message = { kind: 'relayed', questionId: 258, asker: 7, request };
@@ -183,7 +185,7 @@ test('the relay of docs/wire-protocol.md, and the relayed request', () => {
   }
 });
 
-test('the comparison of docs/wire-protocol.md', () => {
+test('the digest comparison matches docs/wire-protocol.md', () => {
   const nodes = (digest: string) => [{ node: 2_344, digests: Buffer.from(digest, 'hex') }];
   const asked = { kind: 'compare-digests', keyspace: AT.keyspace, from: 7 } as const;
   const told = { kind: 'digests', nodes: nodes('00000102fffffffe') } as const;
@@ -198,7 +200,7 @@ test('the comparison of docs/wire-protocol.md', () => {
   );
 });
 
-test('the fingerprints of docs/wire-protocol.md, and the answer', () => {
+test('the fingerprint request and reply match docs/wire-protocol.md', () => {
   const toHash = 2 ** 32 - 1;
   const fingerprints = Buffer.from('a1b2c3', 'hex');
   const printed = { slot: 7 as Slot, fromHash: 0, toHash, fingerprints };
@@ -215,7 +217,7 @@ test('the fingerprints of docs/wire-protocol.md, and the answer', () => {
   );
 });
 
-test('the vote of docs/wire-protocol.md', () => {
+test('the vote matches docs/wire-protocol.md', () => {
   const ballot = { round: 1, node: 7 };
   const request = { kind: 'prepare', epoch: 4, ballot, birth: 4_660 } as const;
   const accepted = { ballot: { round: 1, node: 5 }, value: Buffer.from('any') };
@@ -238,7 +240,7 @@ test('only copies to be stored can be relayed', () => {
   );
 });
 
-test('a mutated frame is decoded or refused with BAD_BYTES', () => {
+test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
   const frames = MESSAGES.map((message) => written([message])).concat(written(MESSAGES));
   frames.push(written(MESSAGES, CapabilitySet.of(PREVIOUS)));
   const property = fc.property(mutants(frames), (bytes) => {

@@ -1,7 +1,7 @@
 // The frame format between nodes. A header names the sender, its cluster, its epoch and its hybrid
-// time; then follow all messages for the receiver from one turn of the event loop. They share one
+// time; it is followed by all messages for the receiver from one event-loop tick. They share one
 // header, one checksum and one system call. Since every frame names its cluster, a node of another
-// cluster that reaches the wrong port is refused at once.
+// cluster that reaches the wrong port is rejected immediately.
 //
 //   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
 //            varint epoch │ bytes capabilities (protocol/capabilities.ts)
@@ -11,9 +11,9 @@
 //            u8 direction: 4 relay │ u32 question id │ varint count │ u32 node number* │ request
 //            u8 direction: 5 relayed │ u32 question id │ u32 requester's node number │ request
 //
-// The receiver of a `relay` carries out the request and sends it on, as `relayed`, to the members
-// that the relay lists. Each of them replies to the requester directly. Only copies to be stored
-// are relayed.
+// The receiver of a `relay` executes the request and forwards it, as `relayed`, to the members that
+// the relay lists. Each of them replies to the requester directly. Only copies to be stored are
+// relayed.
 //
 // A receiver that is not known to read format 14 gets format 13 (frame-format-13.ts), which differs
 // only in how the epoch, the capabilities and the UUID are written.
@@ -47,7 +47,7 @@ const REPLY = 2;
 const GOSSIP = 3;
 const RELAY = 4;
 const RELAYED = 5;
-/** Precedes the cluster UUID. No message begins with this byte. */
+/** The byte that precedes the cluster UUID. No message begins with this byte. */
 const UUID_MARK = Buffer.of(6);
 const DIRECTIONS = {
   request: REQUEST,
@@ -66,9 +66,11 @@ export interface Speaker {
   readonly clusterTag: number;
   readonly sender: number;
   readonly epoch: number;
-  /** See identity/cluster-identity.ts. In a header that was read, it is a view of the frame. */
+  /**
+   * The cluster UUID (identity/cluster-identity.ts). In a parsed header it is a view of the frame.
+   */
   readonly clusterUuid?: Buffer | undefined;
-  /** Defaults to the capabilities of this release. */
+  /** The sender's capabilities; defaults to those of this release. */
   readonly capabilities?: CapabilitySet;
 }
 
@@ -84,7 +86,7 @@ export type Message =
   | Relay
   | Relayed;
 
-/** A request to carry out and to send on to the members with these node numbers. */
+/** A request to execute and to forward to the members with these node numbers. */
 export interface Relay {
   readonly kind: 'relay';
   readonly questionId: number;
@@ -92,7 +94,7 @@ export interface Relay {
   readonly request: PassedRequest;
 }
 
-/** A request to carry out and to answer to the node with the number `asker`. */
+/** A forwarded request whose reply goes to the node with the number `asker`. */
 export interface Relayed {
   readonly kind: 'relayed';
   readonly questionId: number;
@@ -153,7 +155,7 @@ export function writeMessage(w: ByteWriter, message: Message): void {
   writeRequest(w, message.request);
 }
 
-/** Throws BAD_BYTES. */
+/** Reads a frame header. Throws BAD_BYTES. */
 export function readHeader(r: ByteReader): FrameHeader {
   const format = r.u8();
   if (format !== WIRE_FORMAT && format !== FORMAT_13) {

@@ -1,11 +1,11 @@
-// Bytes that arrive piece by piece, for parsers that are generators: where bytes are missing they
-// yield, get the next piece with add(), and go on. So a file of any size takes little memory, and
-// the parser still reads from top to bottom.
+// Incremental input for parsers that are generators: when bytes are missing they yield, receive the
+// next piece through add(), and continue. So a file of any size takes little memory, and the parser
+// still reads from top to bottom.
 
 import { badBytes } from '../base/bytes.ts';
 import { Crc64 } from './crc64.ts';
 
-/** Yields each time that it needs more bytes. */
+/** A parsing step that yields each time it needs more bytes. */
 export type Reading<Result> = Generator<undefined, Result, void>;
 
 const NOTHING = Buffer.alloc(0);
@@ -14,7 +14,7 @@ export class ByteInput {
   #bytes: Buffer = NOTHING;
   #at = 0;
   readonly #checksum = new Crc64();
-  /** Up to here the bytes are in the checksum. */
+  /** The offset up to which the bytes have been added to the checksum. */
   #summedTo = 0;
   #readBefore = 0;
 
@@ -35,7 +35,9 @@ export class ByteInput {
     this.#summedTo = 0;
   }
 
-  /** Whether the next eight bytes are the checksum of all before them; they must be there. */
+  /**
+   * Whether the next eight bytes, which must have arrived, are the checksum of all earlier bytes.
+   */
   isSealed(): boolean {
     this.#sum();
     return this.#checksum.isIn(this.#bytes.subarray(this.#at, this.#at + 8));
@@ -63,7 +65,7 @@ export class ByteInput {
     }
   }
 
-  /** The next bytes. Memory is taken only for what has arrived. */
+  /** Reads the next `length` bytes. Memory is allocated only for bytes that have arrived. */
   *take(length: number): Reading<Buffer> {
     if (this.left >= length) return this.#next(length);
     const pieces: Buffer[] = [];

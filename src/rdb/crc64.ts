@@ -1,6 +1,6 @@
-// The checksum at the end of an RDB file and of a DUMP: CRC-64 with the polynomial of Jones,
-// reflected. Each number of 64 bits is kept as two of 32, because BigInt would take thirty times as
-// long.
+// The checksum at the end of an RDB file and of a DUMP: CRC-64 with the Jones polynomial,
+// reflected. Each 64-bit number is kept as two 32-bit halves, because BigInt would take thirty
+// times as long.
 
 const POLYNOMIAL = { high: 0x95ac9329, low: 0xac4bc9b5 };
 
@@ -38,7 +38,7 @@ export class Crc64 {
     this.#low = low;
   }
 
-  /** The checksum as Redis stores it: eight bytes in little-endian order. */
+  /** Returns the checksum as Redis stores it: eight bytes in little-endian order. */
   bytes(): Buffer {
     const bytes = Buffer.allocUnsafe(8);
     bytes.writeInt32LE(this.#low, 0);
@@ -46,7 +46,7 @@ export class Crc64 {
     return bytes;
   }
 
-  /** Whether `bytes`, eight in little-endian order, say this checksum. */
+  /** Whether the eight little-endian `bytes` equal this checksum. */
   isIn(bytes: Buffer): boolean {
     return bytes.readInt32LE(0) === this.#low && bytes.readInt32LE(4) === this.#high;
   }

@@ -47,13 +47,13 @@ for (const tool of ['redis7', 'redis8', 'valkey9'] as const) {
   });
 }
 
-test('metadata of a module before the value is skipped', () => {
+test('module metadata before the value is skipped', () => {
   const metadata = Buffer.from([243, 1, ...Buffer.from('meta'), 2, 7, 5, 1, 0x78, 0]);
   const dump = sealed(Buffer.concat([metadata, Buffer.from([0, 2, 0x68, 0x69])]));
   assert.deepEqual(valueIn(dump, BYTES_MAX), Buffer.from('hi'));
 });
 
-test('a damaged dump is no value', () => {
+test('a corrupt dump is rejected', () => {
   for (const value of VALUES) {
     const dump = dumpOf(value);
     assert.deepEqual(valueIn(dump, BYTES_MAX), value);
@@ -68,7 +68,7 @@ test('a damaged dump is no value', () => {
   );
 });
 
-test('bytes with a right checksum may still be no dump', () => {
+test('arbitrary bytes with a valid checksum are parsed or rejected cleanly', () => {
   const anything = fc.uint8Array({ maxLength: 30 }).map((bytes) => Buffer.from(bytes));
   fc.assert(
     fc.property(anything, (bytes) => {

@@ -1,4 +1,4 @@
-// A value as DUMP answers it and RESTORE takes it:
+// The serialization format of DUMP and RESTORE:
 //
 //   u8 type: 0 string │ string (rdb-string.ts) │ u16 version, little-endian │ CRC-64 of all before
 
@@ -10,16 +10,16 @@ import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
 import { readString } from './rdb-string.ts';
 
 const STRING = 0;
-/** Before each library of functions. */
+/** The opcode that precedes each function library. */
 const LIBRARY = 245;
-/** That of Redis 7.0, which every later one reads. */
+/** The RDB version of Redis 7.0, which every later release can read. */
 const VERSION = 10;
 /**
- * Redis counts up to 79 and Valkey from 80. Strings are encoded the same way in every version,
- * and a new encoding would be refused by its tag, so future versions are accepted too.
+ * Redis uses versions up to 79 and Valkey from 80. Strings are encoded the same way in every
+ * version, and a new encoding would be rejected by its tag, so future versions are accepted too.
  */
 const VERSION_MAX = 99;
-/** More than fit into the space that a cluster has for functions. */
+/** Maximum number of libraries in a dump; more than fit into a cluster's space for functions. */
 const LIBRARIES_MAX = 10_000;
 const SEAL_BYTES = 10;
 const INTEGER_FORMS = [
@@ -32,7 +32,7 @@ export function dumpOf(value: Buffer): Buffer {
   return sealed(Buffer.concat([Buffer.of(STRING), ...stringParts(value)]));
 }
 
-/** What FUNCTION DUMP answers and FUNCTION RESTORE takes: (u8 245 │ string)*, and the same end. */
+/** Serializes libraries for FUNCTION DUMP and RESTORE: (u8 245 │ string)*, version and checksum. */
 export function dumpOfLibraries(libraries: readonly Buffer[]): Buffer {
   const parts = libraries.flatMap((each) => [Buffer.of(LIBRARY), ...stringParts(each)]);
   return sealed(Buffer.concat(parts));
@@ -50,7 +50,7 @@ function checksumOf(bytes: Buffer): Crc64 {
   return checksum;
 }
 
-/** Like Redis, but never compressed, which saves nothing on the way to another server. */
+/** Encodes a string as Redis does, but without compression, which gains nothing for a transfer. */
 function stringParts(value: Buffer): Buffer[] {
   const integer = value.length <= 11 ? integer64(value) : undefined;
   const form = INTEGER_FORMS.find(({ bytes }) => {
@@ -74,11 +74,13 @@ function lengthOf(length: number): Buffer {
 
 /**
  * Why a dump cannot be read. `seal`: its version or checksum is wrong. `content`: it holds another
- * type, or malformed bytes. `size`: its strings, decompressed, exceed the limit.
+ * type, or malformed bytes. `size`: its decompressed strings exceed the limit.
  */
 export type DumpFault = 'seal' | 'content' | 'size';
 
-/** The string in a dump. Metadata that modules have attached to the key is dropped. */
+/**
+ * Returns the string value in a dump. Metadata that modules have attached to the key is dropped.
+ */
 export function valueIn(dump: Buffer, bytesMax: number): Buffer | DumpFault {
   return parseDump(dump, function* (input) {
     if ((yield* readType(input)) !== STRING) return 'content';
@@ -102,8 +104,8 @@ export function librariesIn(dump: Buffer, bytesMax: number): readonly Buffer[] |
 }
 
 /**
- * The type byte of the value in a dump, and the RDB version that gives it its meaning. The checksum
- * is not verified, because Redis omits it in some of the payloads that it logs.
+ * Returns the type byte of the value in a dump, and the RDB version that gives it its meaning. The
+ * checksum is not verified, because Redis omits it in some of the payloads that it logs.
  */
 export function typeOfDump(dump: Buffer): { type: number; version: number } | undefined {
   const end = dump.length - SEAL_BYTES;
@@ -128,7 +130,7 @@ function parseDump<Content>(
   return parseBytes(dump.subarray(0, end), parse);
 }
 
-/** Returns `content` if the bytes are malformed or end too early. */
+/** Runs a parser on complete input. Returns `content` if the bytes are malformed or truncated. */
 function parseBytes<Result>(
   bytes: Buffer,
   parse: (input: ByteInput) => Reading<Result>,

@@ -6,10 +6,10 @@
 
 import { badBytes } from '../base/bytes.ts';
 
-/** The longest copy, of three bytes, makes 264. */
+/** Maximum expansion ratio: the longest back-reference takes three bytes and produces 264. */
 const BYTES_PER_BYTE_MAX = 88;
 
-/** Throws BAD_BYTES unless `block` makes exactly `length` bytes. */
+/** Decompresses a block. Throws BAD_BYTES unless it produces exactly `length` bytes. */
 export function decompressLzf(block: Buffer, length: number): Buffer {
   if (length > block.length * BYTES_PER_BYTE_MAX) throw damaged();
   const text = Buffer.allocUnsafe(length);
@@ -28,7 +28,7 @@ export function decompressLzf(block: Buffer, length: number): Buffer {
     if (count === 9) count += block[at++] ?? 0;
     const from = end - ((control & 31) << 8) - (block[at++] ?? 0) - 1;
     if (at > block.length || from < 0 || end + count > length) throw damaged();
-    // Byte by byte: a copy may reach into itself.
+    // Copy byte by byte, because a back-reference may overlap its own output.
     for (let i = 0; i < count; i++) text[end + i] = text[from + i] as number;
     end += count;
   }

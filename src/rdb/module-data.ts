@@ -14,7 +14,7 @@ export const KEY_METADATA = 243;
 const TAG = { end: 0, signed: 1, unsigned: 2, float: 3, double: 4, string: 5 } as const;
 const CLASS_BYTES = 4;
 
-/** Returns whether there was a string among the fields. */
+/** Skips the fields of a module and returns whether any of them was a string. */
 export function* skipModuleFields(input: ByteInput): Reading<boolean> {
   let hasString = false;
   while (true) {

@@ -1,6 +1,6 @@
-// Strings and lengths as Redis stores them in RDB files and in what DUMP answers. A length begins
-// with two bits that say how it continues. Where they are 11, the string is stored as an integer or
-// compressed. Source: rdb.c of Redis 7.4.
+// Strings and lengths as Redis stores them in RDB files and DUMP payloads. The first two bits of a
+// length determine its format. If they are 11, the string is stored as an integer or compressed.
+// Source: rdb.c of Redis 7.4.
 
 import { badBytes } from '../base/bytes.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
@@ -31,14 +31,15 @@ function* readForm(input: ByteInput): Reading<StringForm> {
   }
 }
 
-/** The next string; undefined if it has more than `most` bytes, which are then skipped. */
+/** Reads the next string. If it has more than `bytesMax` bytes, skips it and returns undefined. */
 export function* readString(input: ByteInput, most: number): Reading<Buffer | undefined> {
   const form = yield* readForm(input);
   if (form.kind === 'integer') {
     return Buffer.from(String((yield* input.take(form.bytes)).readIntLE(0, form.bytes)));
   }
   const stored = form.kind === 'lzf' ? form.compressed : form.length;
-  // What a compressor has made longer than the text is no work of Redis.
+  // The stored size is limited too, because Redis never stores a compressed form longer than the
+  // text.
   if (form.length > most || stored > most) {
     yield* input.skip(stored);
     return undefined;
@@ -57,12 +58,12 @@ export function* readLength(input: ByteInput): Reading<number> {
   return yield* lengthAfter(input, yield* input.u8());
 }
 
-/** The length that begins with the byte `first`. */
+/** Reads the rest of a length that begins with the byte `first`. */
 function* lengthAfter(input: ByteInput, first: number): Reading<number> {
   if (first < 64) return first;
   if (first < 128) return ((first & 63) << 8) | (yield* input.u8());
   if (first === 0x80) return (yield* input.take(4)).readUInt32BE();
-  // Also identifiers of modules, which use all 64 bits and are only skipped.
+  // This form also encodes module ids, which use all 64 bits but are only skipped.
   if (first === 0x81) return Number((yield* input.take(8)).readBigUInt64BE());
   throw badBytes(`${first} begins no length`);
 }

@@ -19,7 +19,10 @@ const LOST: Answer = { kind: 'lost', wasSent: true };
 
 type Behaviour = readonly [answer: Answer, afterMs: number];
 
-/** What each primary answers and after how long; who is asked, and how it ends within how long. */
+/**
+ * Each case lists the response and delay of each primary, the primaries contacted, the outcome and
+ * its time limit.
+ */
 const READS: readonly (readonly [
   what: string,
   behaviours: readonly Behaviour[],

@@ -8,8 +8,9 @@ import { WriteQuorum } from './quorum/write-quorum.ts';
 
 const HERE: MemberPlaces = { dataCenterOf: () => 'here' };
 
-// Each character is the answer for one primary: `+` it has a durable copy, `s` a fallback has one,
-// `-` neither has. The list has the state of the quorum after each answer.
+// Each character is the response for one primary: `+` the primary has a durable copy, `s` a
+// fallback has a durable copy, `-` neither does. The list gives the state of the quorum after each
+// response.
 const WRITES: [w: number, asked: number, answers: string, states: string[]][] = [
   [2, 3, '++', ['waiting', 'reached']],
   [2, 3, '-++', ['waiting', 'waiting', 'reached']],
@@ -24,7 +25,7 @@ const WRITES: [w: number, asked: number, answers: string, states: string[]][] = 
 ];
 
 for (const [w, asked, answers, states] of WRITES) {
-  test(`W=${w} of ${asked}, answers ${answers}: ${states.join(', ')}`, () => {
+  test(`W=${w} of ${asked}, responses ${answers}: ${states.join(', ')}`, () => {
     const primaries = Array.from({ length: asked }, (_, member) => member + 5);
     const quorum = new WriteQuorum(fromAny(w), primaries, HERE, true);
     for (const [index, answer] of [...answers].entries()) {
@@ -38,7 +39,7 @@ for (const [w, asked, answers, states] of WRITES) {
   });
 }
 
-test('fallbacks with a copy are listed after the primaries with one', () => {
+test('acknowledging fallbacks are listed after acknowledging primaries', () => {
   const quorum = new WriteQuorum(fromAny(2), [5, 6, 7], HERE, true);
   quorum.addFallback(6, 9);
   quorum.addAck(7);
@@ -65,7 +66,7 @@ function written(counter: number): ObjectVersion {
   return counter === 0 ? EMPTY_OBJECT : writeSibling(EMPTY_OBJECT, [], { ...sibling, dot });
 }
 
-test('a read is decided at R answers and names the only source of the missing value', () => {
+test('a read is decided at R responses and names the source of the missing value', () => {
   const quorum = new ReadQuorum(fromAny(2), HERE);
   quorum.addVersion(0, written(1));
   assert.equal(quorum.isDecided(), false);
@@ -75,7 +76,7 @@ test('a read is decided at R answers and names the only source of the missing va
   assert.deepEqual(quorum.sources(written(3)), []);
 });
 
-test('members that know less than the answer are stale, even if they know nothing', () => {
+test('members behind the merged version are stale, even if they have no copy', () => {
   const quorum = new ReadQuorum(fromAny(3), HERE);
   quorum.addVersion(0, written(2));
   quorum.addVersion(1, undefined);
@@ -91,7 +92,7 @@ test('an unknown key has neither sources nor stale members', () => {
   assert.deepEqual(quorum.stale(quorum.merged()), []);
 });
 
-test('a member that is lost after its answer no longer counts', () => {
+test('a member that fails after responding no longer counts', () => {
   const quorum = new ReadQuorum(fromAny(2), HERE);
   quorum.addVersion(0, written(1));
   quorum.addVersion(1, written(2));
@@ -102,7 +103,7 @@ test('a member that is lost after its answer no longer counts', () => {
   assert.deepEqual(quorum.sources(written(1)), []);
 });
 
-test('a member that is being rebuilt counts only if no other is left, but gives values', () => {
+test('a rebuilding member supplies values but counts only as a last resort', () => {
   const quorum = new ReadQuorum(fromAny(2), HERE);
   quorum.addRebuilding(0, written(3));
   quorum.addVersion(1, written(1));
@@ -114,7 +115,7 @@ test('a member that is being rebuilt counts only if no other is left, but gives 
   assert.equal(quorum.isDecided(), true);
 });
 
-test('a member that is being rebuilt stops counting if the value of another one is lost', () => {
+test("a rebuilding member stops counting if another member's value is lost", () => {
   const quorum = new ReadQuorum(fromAny(2), HERE);
   quorum.addRebuilding(0, undefined);
   quorum.addVersion(1, undefined);
@@ -125,7 +126,7 @@ test('a member that is being rebuilt stops counting if the value of another one 
   assert.deepEqual([quorum.isDecided(), quorum.rebuilding], [false, 1]);
 });
 
-test('a member that is being rebuilt and then lost does not affect the others', () => {
+test('the failure of a rebuilding member does not affect the other members', () => {
   const quorum = new ReadQuorum(fromAny(1), HERE);
   quorum.addRebuilding(0, undefined);
   quorum.addVersion(1, undefined);
@@ -133,7 +134,7 @@ test('a member that is being rebuilt and then lost does not affect the others', 
   assert.deepEqual([quorum.isDecided(), quorum.rebuilding], [true, 0]);
 });
 
-// N, W, the number of answers, all from replicas that are being rebuilt, and whether they count.
+// N, W, the number of responses (all from rebuilding replicas), and whether these responses count.
 const WITHOUT_PAST: [n: number, w: number, rebuilding: number, areBelieved: boolean][] = [
   [3, 2, 1, false],
   [3, 2, 2, true],
@@ -145,7 +146,7 @@ const WITHOUT_PAST: [n: number, w: number, rebuilding: number, areBelieved: bool
 ];
 
 for (const [n, w, rebuilding, areBelieved] of WITHOUT_PAST) {
-  test(`${rebuilding} of N=${n}, W=${w}: ${areBelieved ? '' : 'not '}believed alone`, () => {
+  test(`${rebuilding} rebuilding, N=${n}, W=${w}: ${areBelieved ? '' : 'not '}trusted`, () => {
     assert.equal(mayCountRebuilding(rebuilding, { n, w }), areBelieved);
   });
 }

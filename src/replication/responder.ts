@@ -1,5 +1,5 @@
-// Answers the requests of other nodes. An error becomes the reply `refused` with its reason, so the
-// sender always gets a reply.
+// Handles requests from other nodes. An error is turned into a `refused` reply with its reason, so
+// the sender always gets a reply.
 
 import { ByteReader } from '../base/bytes.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
@@ -41,12 +41,12 @@ import type { Merged } from './replica/replica.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
 import { type RoundMember, refuseSingleSlotRound } from './tombstone-gc/round-member.ts';
 
-/** The parts of this node that other nodes ask. */
+/** The components of this node that serve requests from other nodes. */
 export interface Services {
   readonly coordinator: Coordinator;
-  /** Takes plain requests of which this node is the leader. */
+  /** Handles fast-path requests for slots that this node leads. */
   readonly led: PlainRequests;
-  /** Takes plain requests that other nodes forward. */
+  /** Handles fast-path requests forwarded by other nodes. */
   readonly forwarded: LocalRequests;
   readonly comparison: Comparison;
   readonly rounds: RoundMember;
@@ -58,7 +58,7 @@ export interface Services {
   readonly servers: { answer(question: Buffer): Buffer };
 }
 
-/** Votes on decrees (consensus/acceptor.ts). */
+/** Votes on topology decisions (consensus/acceptor.ts). */
 export interface DecreeVoter {
   answer(request: DecreeRequest): Promise<DecreeReply>;
 }
@@ -211,10 +211,10 @@ export class Responder {
   #store(request: StoreRequest): MaybePromise<Reply> {
     const { rebuild, view } = this.#context;
     const keyspace = view.keyspace(request.keyspace);
-    // Of a slot that is filling, the primaries answer for what was written before.
+    // While a slot is filling, its current primaries are responsible for earlier writes.
     const isKnown = !rebuild.isRebuilding(request) || view.isFilling(request.slot);
     if (isKnown) return this.#merge(keyspace, request);
-    // See Coordinator.#putOnTop: the reply tells the coordinator which writes it lacked.
+    // The reply reports which writes the coordinator was missing (see Coordinator.#putOnTop).
     const learned = this.#services.coordinator.learn(keyspace, request);
     return learned.then(() => this.#merge(keyspace, request));
   }
@@ -223,7 +223,7 @@ export class Responder {
     return this.#stored(keyspace, this.#context.replica.merge(keyspace, request, request.object));
   }
 
-  /** In one piece, so that a power failure leaves all of these copies or none. */
+  /** Stores the copies atomically, so that either all or none of them survive a power failure. */
   async #storeTogether(request: JointCopies, asker: number): Promise<Reply> {
     const { keyspace: number, slot, copies, leader } = request;
     const { rebuild, replica, view } = this.#context;
@@ -268,7 +268,7 @@ export function watermarksIn(
   return { kind: 'watermarks', whole, watermarks: found, rebuilding };
 }
 
-/** `absent` is the object that an absent key stands for: see PurgeWatermarks.objectAt. */
+/** `absent` is the object that represents a missing key: see PurgeWatermarks.objectAt. */
 export function objectReply(found: Buffer | undefined, absent: StoredObject): Reply {
   if (found !== undefined || absent === EMPTY_OBJECT) return { kind: 'object', object: found };
   return { kind: 'object', object: encodeObject(absent) };

@@ -1,5 +1,5 @@
-// A ring that is being planned, with a price. The planner gives some slots to another member,
-// compares the prices, and keeps the change or reverts it. The price is the sum of:
+// A ring that is being planned, with a cost function. The planner transfers some slots to another
+// member, compares the costs, and keeps or reverts the change. The cost is the sum of:
 //
 //   replica loads far from ideal      members would be overloaded
 //   owned slots far from the share    clients would load their members unevenly
@@ -8,9 +8,9 @@
 //   more than 16 rows for a member    clients would have to read them
 //   neighbouring runs on one host     they do not add to the spread
 //
-// A change affects only the preference lists of the given slots and of those runs before them whose
-// walk reaches these slots. Only those are recomputed, so a trial takes microseconds whatever the
-// size of the ring.
+// A change affects only the preference lists of the transferred slots and of the preceding runs
+// whose walk reaches them. Only these lists are recomputed, so a trial takes microseconds
+// regardless of the ring size.
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import { NO_QUOTA, type Quota, quotaRanges, RUNS_PER_MEMBER } from './quota.ts';
@@ -18,18 +18,18 @@ import { ReplicaRule, type Replication, roundsOf } from './replica-rule.ts';
 import type { Member } from './ring.ts';
 import { RunList } from './run-list.ts';
 
-/** A deviation of the replica load that costs 1. It is well below the 5 % that we aim at. */
+/** The deviation of a replica load that costs 1. It is well below the target of 5 %. */
 const LOAD_TOLERANCE = 0.02;
-/** The same for the number of slots that a member owns. */
+/** The deviation of a member's owned slots that costs 1. */
 const SHARE_TOLERANCE = 0.04;
-/** Price of unequal runs. At a lower price, the runs of the first members would stay too long. */
+/** Cost of unequal runs. With a lower cost, the runs of the first members would stay too long. */
 const UNEVENNESS_PRICE = 4;
-/** Price of rows beyond RUNS_PER_MEMBER. Each one costs more than the one before it. */
+/** Cost of CLUSTER SLOTS rows beyond RUNS_PER_MEMBER. It grows with each additional row. */
 const ROW_PRICE = 4;
-/** Price of two neighbouring runs on one host. */
+/** Cost of two neighbouring runs on one host. */
 const CLASH_PRICE = 0.5;
 /**
- * Largest number of runs that a walk visits. Longer walks occur only if a rack is tiny, and then
+ * Maximum number of runs that a walk visits. Longer walks occur only if a rack is tiny, and then
  * the planner cannot influence the load of that rack anyway.
  */
 const REACH_MAX = 32;
@@ -43,7 +43,7 @@ export interface Transfer {
 }
 
 export interface DraftOptions {
-  /** Members that are to own nothing in the end come last. */
+  /** All members, with the leaving members last. */
   readonly members: readonly Member[];
   readonly stayingCount: number;
   readonly owners: ArrayLike<number>;
@@ -61,7 +61,7 @@ export class Draft {
   readonly #ideals: Float64Array;
   readonly #members: readonly Member[];
   readonly #rule: ReplicaRule;
-  /** Contribution of each member to the price. */
+  /** Contribution of each member to the cost. */
   readonly #costs: Float64Array;
   /** The replicas found by the last walk, followed by -1. */
   readonly #replicas: Int32Array;
@@ -149,7 +149,7 @@ export class Draft {
     runs.merge(first);
   }
 
-  /** The run at `first`, and the runs before it whose walks reach it. */
+  /** Returns the run at `first` and the preceding runs whose walks reach it. */
   #reaching(first: number): number[] {
     const reaching = [first];
     let at = this.runs.previous[first] as number;
@@ -201,8 +201,9 @@ export class Draft {
   }
 
   /**
-   * The ideal load of a member far outside its quota is scaled by the part of its share that it
-   * owns. Otherwise a new member's first slots would look worthless.
+   * Recomputes a member's cost. If the member is far outside its quota, its ideal load is scaled by
+   * the fraction of its share that it owns. Otherwise a new member's first slots would look
+   * worthless.
    */
   #reprice(member: number): void {
     const { share, low, high } = this.quotas[member] as Quota;
@@ -214,7 +215,7 @@ export class Draft {
       const load = this.#loads[member] as number;
       // A data center without replicas has an ideal load of 0, and thus no error.
       const error = ideal > 0 ? (load - due) / (ideal * LOAD_TOLERANCE) : 0;
-      // The fourth power emphasizes the worst member, the square counts all of them.
+      // The fourth power emphasizes the worst member, while the square accounts for all members.
       cost = error ** 2 + error ** 4 / 4;
       if (owned >= low) cost += ((owned - share) / (share * SHARE_TOLERANCE)) ** 2;
     }
@@ -222,7 +223,9 @@ export class Draft {
     this.#costs[member] = cost;
   }
 
-  /** Counts the border before the run at `first`: a row for clients, and possibly a host clash. */
+  /**
+   * Counts the border before the run at `first`: a CLUSTER SLOTS row, and possibly a host clash.
+   */
   #countBorder(first: number, sign: 1 | -1): void {
     const { owner, previous } = this.runs;
     const here = owner[first] as number;
@@ -234,8 +237,8 @@ export class Draft {
 }
 
 /**
- * The ideal replica load of each member: `replication` copies of 16,384 slots, distributed in
- * proportion to capacity as far as the placement rules permit. The loads sum to the number of
+ * Returns the ideal replica load of each member: `replication` copies of 16,384 slots, distributed
+ * in proportion to capacity as far as the placement rules permit. The loads sum to the number of
  * copies · 16,384.
  *
  * A host holds a slot at most once, and each round of ReplicaRule takes a rack once. So a large

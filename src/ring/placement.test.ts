@@ -9,7 +9,7 @@ import type { Replication } from './replica-rule.ts';
 import { type Member, type Ring, runsOf, slotsOwned } from './ring.ts';
 import { anyMembers, membersOf } from './test-members.ts';
 
-/** The greatest ratio of a member's replica load to its ideal, where the ideal is not 0. */
+/** Returns the highest ratio of a member's replica load to its ideal load, ignoring ideals of 0. */
 function worstLoad(ring: Ring, n: Replication): number {
   const table = preferenceLists(ring, n);
   const ideals = idealLoads(ring.members, typeof n === 'number' ? table.n : n);
@@ -20,7 +20,7 @@ function worstLoad(ring: Ring, n: Replication): number {
   return Math.max(...[...loads].map((load, i) => (load === 0 ? 0 : load / (ideals[i] as number))));
 }
 
-test('equal members: equal replica loads, and few rows for clients to read', () => {
+test('equal members get equal replica loads and few CLUSTER SLOTS rows', () => {
   const cases: [count: number, rowsMax: number][] = [
     [1, 1],
     [2, 32],
@@ -39,7 +39,7 @@ test('equal members: equal replica loads, and few rows for clients to read', () 
   }
 });
 
-test('unequal members: replica loads in proportion, as far as hosts and racks allow', () => {
+test('unequal members get proportional loads, as far as hosts and racks allow', () => {
   const cases: [name: string, members: Member[]][] = [
     ['capacities', membersOf(24, (i) => ({ capacity: 1 + (i % 4) }))],
     ['racks', membersOf(30, (i) => ({ rack: `r${i % 3}` }))],
@@ -52,7 +52,7 @@ test('unequal members: replica loads in proportion, as far as hosts and racks al
   }
 });
 
-test('counts per data center: even in each of them, and nothing elsewhere', () => {
+test('per-data-center counts balance each data center and load no other', () => {
   const placeOf = (i: number) => {
     const dataCenter = i < 10 ? 'east' : i < 20 ? 'west' : i < 25 ? 'north' : 'south';
     return { dataCenter, rack: `r${i % 2}` };
@@ -92,7 +92,7 @@ test('neighbouring runs are on distinct hosts, and the load of a failed node is 
   for (const others of heirs.values()) assert.equal(others.size, 4);
 });
 
-test('on any topology: quotas exact to the slot, and the same ring for the same seed', () => {
+test('any topology gets exact quotas, and the same ring for the same seed', () => {
   const seeds = fc.integer({ min: 0, max: 1_000_000 });
   fc.assert(
     fc.property(anyMembers, seeds, (members, seed) => {

@@ -1,6 +1,6 @@
 // Distributes the slots of a new ring. Each member gets its exact quota, in about 16 runs of equal
-// length. The order of the runs is mixed so that every other member follows those of a member about
-// equally often:
+// length. The runs are interleaved so that each member's runs are followed by every other member
+// about equally often:
 //
 //   A B C D  B D A C  D C B A  …        each letter is a run; four equal members, n = 3
 //
@@ -18,7 +18,7 @@ import { checkMembers, type Member, type Ring } from './ring.ts';
 const POLISH_ATTEMPTS_PER_RUN = 4;
 
 export interface PlacementOptions {
-  /** Number of replicas to balance for: that of the most important keyspace. */
+  /** The replication factor to balance for, taken from the most important keyspace. */
   readonly n: Replication;
   /** Equal seeds produce equal rings. */
   readonly seed?: number;
@@ -37,8 +37,8 @@ export function placeTokens(members: readonly Member[], { n, seed = 1 }: Placeme
 }
 
 /**
- * One entry, a member, for each run. The runs of a member are spread evenly over the ring, with
- * small random deviations.
+ * Returns the owner of each run, in a preliminary order. The runs of a member are spread evenly
+ * over the ring, with small random deviations.
  */
 function dueRuns(quotas: Int32Array, dice: Dice): number[] {
   const length = Math.max(1, SLOT_COUNT / (RUNS_PER_MEMBER * quotas.length));
@@ -67,9 +67,9 @@ function dealt(order: readonly number[], quotas: Int32Array): Uint16Array {
   return owners;
 }
 
-// The order of the runs is chosen clockwise. Each step selects one of the next runs that are due.
-// It avoids hosts among the last few runs and racks that occurred recently, and prefers a pair of
-// neighbours that is rare so far, so that all other members share the load of one that fails.
+// The order of the runs is chosen greedily, clockwise. Each step selects one of the next due runs.
+// It avoids hosts and racks of the last few runs, and prefers a pair of neighbours that is rare so
+// far, so that all other members share the load of a failed member.
 //
 // Near the end, the runs at the start of the ring count as neighbours too.
 
@@ -77,7 +77,7 @@ function dealt(order: readonly number[], quotas: Int32Array): Uint16Array {
 const LOOKAHEAD = 24;
 const HOST_CLASH_PRICE = 100;
 const RACK_CLASH_PRICE = 20;
-/** Price for each earlier occurrence of the same pair of neighbours. */
+/** Cost for each earlier occurrence of the same pair of neighbours. */
 const PAIR_PRICE = 2;
 
 /** Reorders `due`, whose entries are indices in `members`. */
@@ -107,10 +107,12 @@ class Neighbourhood {
   readonly #size: number;
   readonly #hosts: readonly string[];
   readonly #racks: readonly string[];
-  /** Two runs of one host, or of one rack, are too close if their distance is at most this. */
+  /**
+   * Two runs of the same host, or of the same rack, clash if their distance is at most this gap.
+   */
   readonly #hostGap: number;
   readonly #rackGap: number;
-  /** How often one member directly follows another. */
+  /** Counts how often each member directly follows each other member. */
   readonly #pairs = new Map<number, number>();
 
   constructor(size: number, members: readonly Member[], n: number) {

@@ -1,12 +1,11 @@
-// Improves a planned ring by random small changes. A change that does not lower the price is
-// reverted.
+// Improves a planned ring by local search with small random changes. A change that does not lower
+// the cost is reverted.
 //
 //   exchange   two runs, or equally long parts of them, swap owners
 //   shift      the border between two neighbouring runs moves, or one run absorbs the other
 //
-// If the plan starts from an existing ring, the number of moves is limited: slots that end up with
-// another owner than today. Changing slots that move anyway does not count, and is tried most
-// often.
+// If the plan starts from an existing ring, the number of moves (slots that change owner) is
+// limited. Reassigning a slot that moves anyway is free, and is tried most often.
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { Draft, Transfer } from './draft.ts';
@@ -16,9 +15,9 @@ import type { Dice, Quota } from './quota.ts';
 const ERROR_GOOD_ENOUGH = 0.02;
 /** With deviations up to this, polishing ends after a quarter of the attempts. */
 const ERROR_BEARABLE = 0.035;
-/** Polishing also ends after this number of attempts without a significant gain. */
+/** Polishing also ends after this many attempts without a significant gain. */
 const PATIENCE = 1_000;
-/** Smallest significant gain, relative to the price. */
+/** Smallest significant gain, relative to the cost. */
 const GAIN_MIN = 0.0005;
 /** Number of attempts between two checks for the member with the worst load. */
 const ROUND = 64;
@@ -26,11 +25,14 @@ const ROUND = 64;
 export interface PolishOptions {
   readonly dice: Dice;
   readonly attempts: number;
-  /** Undefined for a new ring. Every member must then keep its number of slots. */
+  /**
+   * The ring that the plan starts from. For a new ring it is undefined, and every member must keep
+   * its number of slots.
+   */
   readonly existing?: ExistingRing;
 }
 
-/** The ring as it is today, and how many slots may end up with another owner. */
+/** The current ring, and the maximum number of slots that may change owner. */
 export interface ExistingRing {
   readonly owners: Uint16Array;
   readonly movesMax: number;
@@ -63,13 +65,17 @@ export function polish(draft: Draft, { dice, attempts, existing }: PolishOptions
   }
 }
 
-/** One of `slots`. Sometimes, and if the list is empty, any slot of the ring. */
+/**
+ * Picks a random element of `slots`, or any slot of the ring occasionally and if the list is empty.
+ */
 function anySlot(dice: Dice, slots: readonly number[]): number {
   if (slots.length === 0 || dice(4) === 0) return dice(SLOT_COUNT);
   return slots[dice(slots.length)] as number;
 }
 
-/** A run of the worst member, or one of the two before it, which it replicates. */
+/**
+ * Picks a run of the worst member, or one of the two preceding runs, which that member replicates.
+ */
 function before(draft: Draft, ofWorst: readonly number[], dice: Dice): number[] {
   if (ofWorst.length === 0) return [];
   let first = draft.runs.firstOf(ofWorst[dice(ofWorst.length)] as number);
@@ -77,11 +83,14 @@ function before(draft: Draft, ofWorst: readonly number[], dice: Dice): number[] 
   return [first];
 }
 
-/** Makes the change, and reverts it if it does not lower the price. */
+/**
+ * Applies the transfers, and reverts them unless they lower the cost. Returns whether they were
+ * kept.
+ */
 function lowersPrice(draft: Draft, transfers: readonly Transfer[]): boolean {
   const price = draft.price;
   for (const transfer of transfers) draft.apply(transfer);
-  // The margin covers rounding errors, because of which two equal rings could alternate for ever.
+  // The margin covers rounding errors, which could make two equally good rings alternate forever.
   if (draft.price < price - 1e-9 && transfers.every((transfer) => keepsQuotas(draft, transfer)))
     return true;
   for (const transfer of transfers.toReversed()) draft.undo(transfer);

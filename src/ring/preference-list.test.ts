@@ -9,7 +9,7 @@ import type { Replication } from './replica-rule.ts';
 import type { Ring } from './ring.ts';
 import { anyMembers, drawnRing, membersOf, type Place, shuffledRing } from './test-members.ts';
 
-/** The preference list of slot 0 as letters: `AB | C`. */
+/** Formats the preference list of slot 0 as letters: `AB | C`. */
 function drawn(ring: Ring, replication: Replication): string {
   const table = preferenceLists(ring, replication);
   const letters = (list: readonly number[]) =>
@@ -46,7 +46,7 @@ test('the walk takes the first N distinct hosts, then names fallbacks', () => {
   }
 });
 
-test('counts per data center', () => {
+test('each data center gets its configured number of replicas', () => {
   const members = membersOf(6, places('dataCenter', 'eewwwa'));
   const ring = drawnRing('A B C D E F', members);
   assert.equal(drawn(ring, { e: 1, w: 2 }), 'ACD | BE');
@@ -73,7 +73,7 @@ test('impossible placements are refused with the numbers', () => {
   }
 });
 
-test('members without a slot offer neither host nor rack', () => {
+test('hosts and racks of members without slots do not count', () => {
   const members = membersOf(4, places('rack', 'xxxy'));
   assert.equal(drawn(drawnRing('A B C', members), 2), 'AB | C');
 });
@@ -84,7 +84,7 @@ test('slots with equal lists share them', () => {
   assert.equal(table.lists.length, 3);
 });
 
-test('on any topology: distinct hosts, distinct racks, disjoint fallbacks', () => {
+test('any topology gives distinct hosts, distinct racks and disjoint fallbacks', () => {
   const n = fc.integer({ min: 1, max: 5 });
   fc.assert(
     fc.property(anyMembers, n, fc.nat(), (members, n, seed) => {
@@ -104,7 +104,7 @@ test('on any topology: distinct hosts, distinct racks, disjoint fallbacks', () =
   );
 });
 
-test('on any topology: the requested number of replicas in each data center', () => {
+test('any topology gives each data center the requested number of replicas', () => {
   fc.assert(
     fc.property(anyMembers, fc.integer({ min: 1, max: 3 }), fc.nat(), (members, most, seed) => {
       const counts: Record<string, number> = {};

@@ -14,7 +14,10 @@ import { ReplicaRule, type Replication } from './replica-rule.ts';
 import { checkRing, ownersIn, type Ring } from './ring.ts';
 import { RunList } from './run-list.ts';
 
-/** Most fallbacks of a slot. Only if all of their hosts are down too does a write find none. */
+/**
+ * Maximum number of fallbacks per slot. A write finds no fallback only if all their hosts are down
+ * too.
+ */
 export const FALLBACKS_MAX = 8;
 
 /** The members of a list as indices in `ring.members`, in the order of the walk. */
@@ -28,7 +31,7 @@ export class PreferenceTable {
   readonly n: number;
   /** The distinct lists of all slots. */
   readonly lists: readonly PreferenceList[];
-  /** By slot, the place of its list among these. */
+  /** Maps each slot to the index of its list in `lists`. */
   readonly #listOf: Uint16Array;
 
   constructor(n: number, lists: readonly PreferenceList[], listOf: Uint16Array) {
@@ -37,12 +40,17 @@ export class PreferenceTable {
     this.#listOf = listOf;
   }
 
-  /** The first is the owner of the slot, unless its data center holds no replicas. */
+  /**
+   * Returns the primaries of a slot. The first is the slot's owner, unless its data center holds no
+   * replicas.
+   */
   primaries(slot: Slot): readonly number[] {
     return this.#list(slot).primaries;
   }
 
-  /** At most FALLBACKS_MAX nodes that replace unreachable primaries, in the order of preference. */
+  /**
+   * Returns up to FALLBACKS_MAX nodes that replace unreachable primaries, in order of preference.
+   */
   fallbacks(slot: Slot): readonly number[] {
     return this.#list(slot).fallbacks;
   }
@@ -52,7 +60,10 @@ export class PreferenceTable {
   }
 }
 
-/** Throws PLACEMENT_IMPOSSIBLE if the ring is invalid or a data center has too few hosts. */
+/**
+ * Computes the preference lists of a ring. Throws PLACEMENT_IMPOSSIBLE if the ring is invalid or a
+ * data center has too few hosts.
+ */
 export function preferenceLists(ring: Ring, replication: Replication): PreferenceTable {
   checkRing(ring);
   const owning = ownersIn(ring.owners);

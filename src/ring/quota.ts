@@ -21,7 +21,7 @@ export interface Quota {
 
 export const NO_QUOTA: Quota = { share: 0, low: 0, high: 0 };
 
-/** Integers that sum to 16,384, each being the exact share rounded down or up. */
+/** Returns quotas that sum to 16,384, each being the exact share rounded down or up. */
 export function exactQuotas(members: readonly Member[]): Int32Array {
   const shares = sharesOf(members);
   const quotas = Int32Array.from(shares, Math.floor);
@@ -32,7 +32,9 @@ export function exactQuotas(members: readonly Member[]): Int32Array {
   return quotas;
 }
 
-/** The range of slots that each member may own: its share, plus or minus half a run. */
+/**
+ * Returns the range of slot counts that each member may own: its share, plus or minus half a run.
+ */
 export function quotaRanges(members: readonly Member[]): Quota[] {
   return sharesOf(members).map((share) => {
     const tolerance = share / (2 * RUNS_PER_MEMBER);
@@ -46,12 +48,13 @@ function sharesOf(members: readonly Member[]): number[] {
   return members.map((member) => (SLOT_COUNT * member.capacity) / total);
 }
 
-/** Returns an integer from 0 to `below` - 1. */
+/** A random number generator that returns an integer from 0 to `below` - 1. */
 export type Dice = (below: number) => number;
 
 /**
- * The planner's pseudo-random numbers. They depend on the seed alone, so every node can verify a
- * plan by computing it again. The mixing function is that of mulberry32, after Steele and Vigna.
+ * Creates the planner's pseudo-random number generator. Its output depends on the seed alone, so
+ * every node can verify a plan by recomputing it. The mixing function is that of mulberry32, after
+ * Steele and Vigna.
  */
 export function diceOf(seed: number): Dice {
   let state = seed >>> 0;

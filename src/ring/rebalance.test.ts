@@ -81,7 +81,7 @@ test('nothing moves when nothing changed, and a new label moves nothing either',
   assert.deepEqual(movesBetween(before, rebalance(before, relabelled, { n: 3 })), []);
 });
 
-test('joins from 3 to 24, then leaves and joins: few moves, even loads and few rows', () => {
+test('repeated joins and leaves keep moves few, loads even and rows few', () => {
   let ring = placeTokens(membersOf(3), { n: 3 });
   const check = (members: readonly Member[]) => {
     const before = ring;
@@ -102,7 +102,7 @@ test('joins from 3 to 24, then leaves and joins: few moves, even loads and few r
   }
 });
 
-test('from any topology to any other: quotas, fewest moves, determinism', () => {
+test('any membership change meets quotas, moves little and is deterministic', () => {
   fc.assert(
     fc.property(anyMembers, anyMembers, fc.nat(24), (all, pool, keep) => {
       const from = all.slice(0, 24);

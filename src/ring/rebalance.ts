@@ -17,11 +17,15 @@ import { checkMembers, checkRing, type Member, type Ring } from './ring.ts';
 /** Additional moves that may be spent on balanced replica loads, relative to the minimum. */
 const EXTRA_MOVES = 0.04;
 const POLISH_ATTEMPTS = 5_000;
-/** Most plans made with different random numbers, until one has an error of at most ERROR_MAX. */
+/**
+ * Maximum number of plans tried with different seeds, until one has an error of at most ERROR_MAX.
+ */
 const PLANS_MAX = 4;
 /** Largest accepted deviation of a replica load from its ideal. */
 const ERROR_MAX = 0.045;
-/** If two plans deviate this much, hosts or racks are too unequal for a better one. */
+/**
+ * If the best of two plans deviates this much, hosts or racks are too unequal for a better plan.
+ */
 const ERROR_HOPELESS = 0.1;
 
 /**
@@ -63,7 +67,7 @@ function leaving(ring: Ring, members: readonly Member[]): Member[] {
   return ring.members.filter(({ id }) => !staying.has(id));
 }
 
-/** The present owners as indices in another list of members. */
+/** Returns the current owners as indices in another member list. */
 function ownersAmong(ring: Ring, members: readonly Member[]): Uint16Array {
   const indexOf = new Map(members.map(({ id }, index) => [id, index]));
   const indices = ring.members.map(({ id }) => indexOf.get(id) as number);
@@ -71,8 +75,8 @@ function ownersAmong(ring: Ring, members: readonly Member[]): Uint16Array {
 }
 
 // The hand-over brings every member back to its quota with as few moves as possible. First, members
-// that own too little take pieces from others. Then, members that own too much, or that leave, give
-// theirs away.
+// below their quota take pieces from others. Then, members above their quota and leaving members
+// give pieces away.
 //
 // A piece is about as long as a run. For each transfer up to forty random candidates are compared
 // (fewer if the whole cluster changes), at the start, the end and in the middle of runs, and the
@@ -84,12 +88,12 @@ function ownersAmong(ring: Ring, members: readonly Member[]): Uint16Array {
 
 const TRIALS_MAX = 40;
 const TRIALS_MIN = 8;
-/** Candidates compared in a whole hand-over. Each takes about 50 µs. */
+/** Total number of candidates compared in one hand-over. Each takes about 50 µs. */
 const TRIALS_IN_ALL = 4_000;
-/** The rest of a run is transferred too if it is shorter than this part of a piece. */
+/** The remainder of a run is transferred too if it is shorter than this fraction of a piece. */
 const SHORT_REST = 1 / 3;
 
-/** Which members may give and receive how many slots. */
+/** The constraints for one transfer: how many slots each member may give or receive. */
 interface Offer {
   /** Number of candidates to compare before one is chosen. */
   readonly trials: number;
@@ -178,7 +182,7 @@ function makeBestTransfer(draft: Draft, dice: Dice, offer: Offer): void {
     const to = offer.receiver();
     const piece = Math.max(1, Math.round((quotas[to] as Quota).share / RUNS_PER_MEMBER));
     for (const transfer of transfersFrom(draft, givers[pick] as number, to, piece, offer, dice)) {
-      // Longer pieces leave less to do: a whole piece is worth a price increase of 1.
+      // Longer pieces leave less to do, so a whole piece is worth a cost increase of 1.
       const price = draft.priceWith(transfer) - priceNow - transfer.length / piece;
       if (price < bestPrice) [best, bestPrice] = [transfer, price];
     }
@@ -187,7 +191,7 @@ function makeBestTransfer(draft: Draft, dice: Dice, offer: Offer): void {
   draft.apply(best);
 }
 
-/** The candidates within the run at `first`. */
+/** Returns the candidate transfers within the run at `first`. */
 function transfersFrom(
   { runs }: Draft,
   first: number,
@@ -206,13 +210,13 @@ function transfersFrom(
   return starts.map((start) => ({ first: start, length, from, to }));
 }
 
-/** Cumulative sums. */
+/** Returns the cumulative sums of the lengths. */
 function endsOf(lengths: readonly number[]): number[] {
   let sum = 0;
   return lengths.map((length) => (sum += length));
 }
 
-/** A random index, with a probability proportional to its length. */
+/** Picks a random index, with a probability proportional to its length. */
 function pickByLength(ends: readonly number[], dice: Dice): number {
   const point = dice(ends.at(-1) as number);
   let low = 0;

@@ -13,10 +13,10 @@
 
 import { impossible, type Member } from './ring.ts';
 
-/** Copies of each slot: in total, or for each data center that is named. */
+/** The replication factor: in total, or per named data center. */
 export type Replication = number | { readonly [dataCenter: string]: number };
 
-/** Copies of each slot over all data centers. */
+/** Returns the total replication factor over all data centers. */
 export function totalOf(replication: Replication): number {
   if (typeof replication === 'number') return replication;
   return Object.values(replication).reduce((sum, count) => sum + count, 0);
@@ -84,7 +84,10 @@ export class ReplicaRule {
     return this.#accepted === this.n;
   }
 
-  /** The role of the next member; `skipped` if its host was visited or holds no replicas at all. */
+  /**
+   * Visits the next member of the walk and returns its role: `skipped` if its host was already
+   * visited or holds no replicas at all.
+   */
   meet(member: number): 'primary' | 'fallback' | 'skipped' {
     const host = this.#hostOf[member] as number;
     const zone = this.#zoneOf[member] as number;
@@ -141,7 +144,7 @@ function checkCount(count: number, where: string): void {
   throw impossible(`${count} replicas are asked of ${where}`, 'Ask for a whole number from 1 on.');
 }
 
-/** How `count` replicas are distributed if each round takes one host from each rack. */
+/** Computes how `count` replicas are distributed if each round takes one host from each rack. */
 export function roundsOf(members: readonly Member[], count: number): Zone {
   const hostsByRack = new Map<string, Set<string>>();
   for (const { dataCenter, rack, host } of members) {

@@ -15,17 +15,20 @@ export interface Member {
   readonly id: NodeId;
   /** The physical server, which several members may share. */
   readonly host: string;
-  /** Unique only within its data center. */
+  /** The rack name, which is unique only within its data center. */
   readonly rack: string;
   readonly dataCenter: string;
-  /** Any positive number. Only the ratios between members matter. */
+  /**
+   * The member's relative capacity: any positive number, because only the ratios between members
+   * matter.
+   */
   readonly capacity: number;
 }
 
 export interface Ring {
   readonly epoch: number;
   readonly members: readonly Member[];
-  /** Slot → index in `members`. */
+  /** Maps each slot to its owner's index in `members`. */
   readonly owners: Uint16Array;
 }
 
@@ -33,11 +36,11 @@ export interface Ring {
 export interface Run {
   readonly first: Slot;
   readonly last: Slot;
-  /** An index in `members`. */
+  /** The owner's index in `members`. */
   readonly owner: number;
 }
 
-/** Slots `first … last` (inclusive) that get another owner. */
+/** Slots `first … last` (inclusive) that change owner. */
 export interface Move {
   readonly first: Slot;
   readonly last: Slot;
@@ -45,26 +48,26 @@ export interface Move {
   readonly to: NodeId;
 }
 
-/** All runs in the order of slots. Runs end at slot 16383, as clients expect. */
+/** Returns all runs in slot order. No run wraps around slot 16383, as clients expect. */
 export function runsOf({ owners }: Pick<Ring, 'owners'>): Run[] {
   return evenSpans(owners).map(({ fromSlot, toSlot }) => {
     return { first: fromSlot, last: toSlot, owner: owners[fromSlot] as number };
   });
 }
 
-/** The members that own slots, in the order of their first ones. */
+/** Returns the members that own slots, ordered by their first slot. */
 export function ownersIn(owners: Uint16Array): Set<number> {
   return new Set(runsOf({ owners }).map(({ owner }) => owner));
 }
 
-/** The number of slots that each member owns, in the order of `members`. */
+/** Returns the number of slots that each member owns, in the order of `members`. */
 export function slotsOwned(ring: Omit<Ring, 'epoch'>): Uint32Array {
   const owned = new Uint32Array(ring.members.length);
   for (const { first, last, owner } of runsOf(ring)) (owned[owner] as number) += last + 1 - first;
   return owned;
 }
 
-/** The slots that change owners between two rings, in the order of slots. */
+/** Returns the slots that change owner between two rings, in slot order. */
 export function movesBetween(before: Ring, after: Ring): Move[] {
   const moves: Move[] = [];
   let previous: { -readonly [field in keyof Move]: Move[field] } | undefined;

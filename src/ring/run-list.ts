@@ -9,11 +9,11 @@ import { assert } from '../base/assert.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
 
 export class RunList {
-  /** Like `next` and `previous`, valid only at the first slot of a run. */
+  /** The owner of each run. Like `next` and `previous`, it is valid only at a run's first slot. */
   readonly owner = new Int32Array(SLOT_COUNT);
   readonly next = new Int32Array(SLOT_COUNT);
   readonly previous = new Int32Array(SLOT_COUNT);
-  /** 1 at the first slot of each run. */
+  /** Marks the first slot of each run with 1. */
   readonly #starts = new Uint8Array(SLOT_COUNT);
   /** Sum of the squared lengths of all runs. The more equal the runs, the smaller it is. */
   squares = 0;

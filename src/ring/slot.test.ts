@@ -7,11 +7,11 @@ import { crc16, slotOf } from './slot.ts';
 const require = createRequire(import.meta.url);
 const clientSlotOf: (key: Buffer) => number = require('cluster-key-slot');
 
-test('the check value of CRC16/XMODEM', () => {
+test('crc16 gives the check value of CRC16/XMODEM', () => {
   assert.equal(crc16(Buffer.from('123456789'), 0, 9), 0x31c3);
 });
 
-test('slots as redis-cli prints them', () => {
+test('slots match those that redis-cli prints', () => {
   const cases: [key: string, slot: number][] = [
     ['', 0],
     ['foo', 12_182],
@@ -41,10 +41,10 @@ test('only the hash tag determines the slot', () => {
   }
 });
 
-// The package cluster-key-slot takes the second `}` of `{}}` for the end of the tag. By the
-// specification the first one counts, and an empty tag is none. So keys whose first `{` is directly
-// followed by `}` are left out.
-test('the same slot as the clients compute, for any bytes', () => {
+// Keys whose first `{` is directly followed by `}` are excluded. The package cluster-key-slot
+// treats the second `}` of `{}}` as the end of the tag, whereas the specification uses the first
+// and ignores an empty tag.
+test('any key gets the same slot as in a cluster client', () => {
   const braces = fc.constantFrom(0x7b, 0x7d);
   const byte = fc.oneof(braces, fc.integer({ min: 0, max: 255 }));
   const keys = fc

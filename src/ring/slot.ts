@@ -21,7 +21,7 @@ export function slotOf(key: Buffer): Slot {
 }
 
 /**
- * The slot of the key that consists of `length` bytes from `from` on. Must not allocate memory,
+ * Returns the slot of the key in the `length` bytes from `from` on. Must not allocate memory,
  * because it runs for every key of every request.
  */
 export function slotOfBytes(bytes: Buffer, from: number, length: number): Slot {
@@ -29,7 +29,8 @@ export function slotOfBytes(bytes: Buffer, from: number, length: number): Slot {
   let crc = 0;
   for (let i = from; i < end; i++) {
     const byte = bytes[i] as number;
-    // Looking for a brace before computing the sum would take as long as the sum itself.
+    // The brace is detected inside the CRC loop, because a separate search would take as long as
+    // the CRC itself.
     if (byte === OPENING_BRACE) return slotOfTagged(bytes.subarray(from, end), i - from);
     crc = next(crc, byte);
   }
@@ -51,7 +52,10 @@ export function crc16(bytes: Buffer, from: number, to: number): number {
   return crc;
 }
 
-/** The only two bytes, as one number, that have this CRC16: its steps, one bit each, backwards. */
+/**
+ * Inverts CRC16: returns the only two bytes, as one number, that have this CRC. It runs the CRC
+ * steps backwards, bit by bit.
+ */
 export function bytesWithCrc(crc: number): number {
   let bytes = crc;
   for (let bit = 0; bit < 16; bit++) {

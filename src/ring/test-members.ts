@@ -30,7 +30,10 @@ export function drawnRing(drawing: string, members: readonly Member[]): Ring {
   return { epoch: 1, members, owners };
 }
 
-/** About 4 runs for each member in random order, which is worse than any planned ring. */
+/**
+ * Creates a ring with about 4 runs per member in random order, which is worse than any planned
+ * ring.
+ */
 export function shuffledRing(members: readonly Member[], seed: number): Ring {
   const dice = diceOf(seed);
   const length = Math.floor(SLOT_COUNT / (4 * members.length));

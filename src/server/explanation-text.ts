@@ -1,5 +1,5 @@
-// The text of `kvorum explain` and KV.EXPLAIN: what each replica has of a key, and what happened to
-// every write.
+// Formats the output of `kvorum explain` and KV.EXPLAIN: the state of a key on each replica, and
+// the outcome of every write.
 
 import type { Explanation, Receipt, Store } from '../node/store.ts';
 
@@ -62,7 +62,7 @@ function writeText({ dot, fate, writtenMs, expiresAt, nodes }: Write, isMerged: 
   return `${dot}: ${becomes} (written ${written}${expiry}; on ${nodes.join(', ')})`;
 }
 
-/** Number of nodes in a receipt by data center: `{ east: 2, west: 1 }`. */
+/** Counts the nodes of a receipt by data center: `{ east: 2, west: 1 }`. */
 export function dataCenterCounts(
   store: Pick<Store, 'cluster'>,
   { nodes }: Pick<Receipt, 'nodes'>,
@@ -75,7 +75,9 @@ export function dataCenterCounts(
   return counts;
 }
 
-/** ` in data center east` if a failure concerns one data center; otherwise empty. */
+/**
+ * Returns ` in data center east` if a failure concerns one data center, or else an empty string.
+ */
 export function placeText({ dataCenter }: { readonly dataCenter?: string | undefined }): string {
   return dataCenter === undefined ? '' : ` in data center ${dataCenter}`;
 }

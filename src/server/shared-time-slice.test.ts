@@ -4,8 +4,8 @@ import { nodeClock } from '../host/node-clock.ts';
 import { SLICE_MS } from './resp/session/time-slices.ts';
 import { SharedTimeSlice } from './shared-time-slice.ts';
 
-test('all tasks together take one slice of a turn, and each of them advances', async () => {
-  // Time passes only by steps, a millisecond for each.
+test('all tasks share one time slice per tick, and every task makes progress', async () => {
+  // The clock advances only when a task takes a step, by one millisecond per step.
   let nowMs = 0;
   const slice = new SharedTimeSlice({ ...nodeClock(), monotonicMs: () => nowMs });
   const steps: number[] = [];
@@ -26,7 +26,7 @@ test('all tasks together take one slice of a turn, and each of them advances', a
   equal(new Set(steps.slice(0, 21 * SLICE_MS)).size, 20);
 });
 
-test('time between turns is not charged', async () => {
+test('time between ticks is not charged', async () => {
   let nowMs = 0;
   const slice = new SharedTimeSlice({ ...nodeClock(), monotonicMs: () => nowMs });
   const first = slice.pause();

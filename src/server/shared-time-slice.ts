@@ -1,16 +1,16 @@
-// Divides long work among the turns of the event loop. All tasks that use one instance share a
-// single slice of each turn, so a thousand large requests delay other clients no longer than one
-// does. Tasks that had to wait continue in the order in which they began to wait.
+// Spreads long-running work over event-loop ticks. All tasks that use the same instance share a
+// single time slice per tick, so a thousand large requests delay other clients no longer than one
+// does. Paused tasks resume in FIFO order.
 //
-// Only time within one turn counts. A task that waits for the disk or the network is not charged
-// for it, and a short task on a calm node never waits.
+// Only time within one tick counts. A task is not charged for waiting on the disk or the network,
+// and a short task on an idle node never waits.
 
 import type { Clock } from '../host/host.ts';
 import { SLICE_MS } from './resp/session/time-slices.ts';
 
 export class SharedTimeSlice {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'atTurnEnd'>;
-  /** When the slice of this turn began; undefined if no task has worked in this turn. */
+  /** The time at which this tick's slice began; undefined if no task has run in this tick. */
   #startMs: number | undefined;
   readonly #waiting: (() => void)[] = [];
 
@@ -33,12 +33,13 @@ export class SharedTimeSlice {
   }
 
   async #resume(): Promise<void> {
-    // Within its own callback, atTurnEnd() would call back before the sockets are read again.
+    // If called from within its own callback, atTurnEnd() would fire before sockets are polled
+    // again.
     await undefined;
     this.#startMs = undefined;
     while (this.#waiting.length > 0 && this.#hasTime()) {
       this.#waiting.shift()?.();
-      // Lets the task take its step before the time is read again.
+      // Lets the resumed task run its step before the clock is read again.
       await undefined;
     }
   }

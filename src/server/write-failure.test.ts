@@ -11,7 +11,7 @@ function messagesOf(outcome: FailedWrite) {
   return { redis: reply.text, http: httpProblem(outcome) };
 }
 
-test('both servers state the counts only where too few replicas are the cause', () => {
+test('both servers report replica counts only if too few replicas are the cause', () => {
   for (const kind of ['not-applied', 'indeterminate'] as const) {
     for (const got of [0, 1, 2, 3]) {
       const { redis, http } = messagesOf({ kind, needed: 2, got });
@@ -23,7 +23,7 @@ test('both servers state the counts only where too few replicas are the cause', 
   }
 });
 
-test('a write that fails although enough replicas are reachable is not blamed on them', () => {
+test('a write that fails with enough reachable replicas is not blamed on the replicas', () => {
   const { redis, http } = messagesOf({ kind: 'not-applied', needed: 2, got: 3 });
   match(redis, /^TRYAGAIN .*could not start the write in time/);
   equal(http.status, 503);
@@ -33,7 +33,7 @@ test('a write that fails although enough replicas are reachable is not blamed on
   );
 });
 
-test('only a refusal by a disk advises a look at the disks', () => {
+test('only a DISK_FULL rejection advises checking the disks', () => {
   for (const code of ['DISK_FULL', 'OVERLOADED', 'NO_ANSWER'] as const) {
     const why = { code, message: 'refused' };
     const { http } = messagesOf({ kind: 'not-applied', needed: 2, got: 0, why });

@@ -13,7 +13,9 @@ export interface FailureCause {
   readonly message: string;
 }
 
-/** The cause of the failure; undefined if it is that too few replicas took part. */
+/**
+ * Returns the cause of the failure, or undefined if the cause is that too few replicas took part.
+ */
 export function findCause({
   kind,
   needed,

@@ -1,7 +1,6 @@
-// Runs background work such as flushing, one step at a time while there is some. A failed step is
-// retried, since nothing that it failed at is lost: on a full disk every second, after other
-// failures with exponential backoff, because a failing disk does not recover from being asked more
-// often.
+// Runs background work such as flushing, one step at a time, while work remains. A failed step
+// loses no data, so it is retried: every second if the disk is full, and with exponential backoff
+// after other failures, because frequent retries do not help a failing disk.
 
 import { hasCode, messageOf } from '../base/errors.ts';
 import type { Host, Timer } from '../host/host.ts';
@@ -23,7 +22,7 @@ export class BackgroundLoop {
   #sleeping: { readonly timer: Timer; readonly wake: () => void } | undefined;
 
   /**
-   * `step` resolves with true if there may be more to do. After false, the loop rests until poke().
+   * `step` resolves with true if more work may remain. After false, the loop is idle until poke().
    */
   constructor(host: Pick<Host, 'clock' | 'log'>, name: string, step: () => Promise<boolean>) {
     this.#host = host;
@@ -31,7 +30,7 @@ export class BackgroundLoop {
     this.#step = step;
   }
 
-  /** Whether the last step failed for lack of space. */
+  /** Whether the last step failed because the disk was full. */
   get isDiskFull(): boolean {
     return this.#isDiskFull;
   }
@@ -40,13 +39,13 @@ export class BackgroundLoop {
     return this.#failures;
   }
 
-  /** Starts the loop if it rests: there may be something to do. */
+  /** Signals that there may be work, and starts the loop if it is idle. */
   poke(): void {
     this.#isPoked = true;
     if (!this.#isStopped) this.#running ??= this.#run();
   }
 
-  /** Throws CLOSED if the loop was stopped. Long steps call it from time to time. */
+  /** Throws CLOSED if the loop was stopped. Long steps call this periodically. */
   readonly checkGoesOn = (): void => {
     if (this.#isStopped) throw engineClosed();
   };
@@ -56,7 +55,7 @@ export class BackgroundLoop {
     this.#sleeping?.wake();
   }
 
-  /** Returns early if the loop is stopped or wake() is called. */
+  /** Sleeps for `ms`, or until the loop is stopped or wake() is called. */
   async sleep(ms: number): Promise<void> {
     if (this.#isStopped) return;
     await new Promise<void>((wake) => {
@@ -65,7 +64,7 @@ export class BackgroundLoop {
     this.#sleeping = undefined;
   }
 
-  /** Resolves when the running step has ended. No other one starts. */
+  /** Stops the loop. Resolves when the running step has finished; no further step starts. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.wake();
@@ -73,7 +72,7 @@ export class BackgroundLoop {
   }
 
   async #run(): Promise<void> {
-    // Never runs a step inside poke(): the caller may be in the middle of a write.
+    // Yield first so that no step runs inside poke(), whose caller may be in the middle of a write.
     await Promise.resolve();
     while (this.#isPoked) {
       this.#isPoked = false;

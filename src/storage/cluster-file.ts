@@ -16,7 +16,7 @@ import { readWhole, replaceWhole } from './whole-file.ts';
 
 export const CLUSTER_NAME = 'cluster';
 const FORMAT = 1;
-/** "KVCL". */
+/** The ASCII bytes "KVCL". */
 const MAGIC = 0x4b56434c;
 const NO_BYTES = Buffer.alloc(0);
 
@@ -25,21 +25,27 @@ export interface ClusterRecord {
   readonly rejoin?: PendingRejoin | undefined;
 }
 
-/** A replacement of the directory's content that has begun and must be finished before a start. */
+/**
+ * An in-progress replacement of the directory's contents, which must be finished before the node
+ * starts.
+ */
 export interface PendingRejoin {
-  /** The subdirectory that receives the present files. */
+  /** The subdirectory to which the current files are moved. */
   readonly folder: string;
   /** The encoded topology with which the emptied directory starts. */
   readonly topology: Buffer;
 }
 
-/** Resolves with undefined if there is no file. Rejects with CORRUPTION or NEWER_FORMAT. */
+/**
+ * Reads the cluster file. Resolves with undefined if it does not exist. Rejects with CORRUPTION or
+ * NEWER_FORMAT.
+ */
 export async function readClusterRecord(disk: Disk): Promise<ClusterRecord | undefined> {
   const bytes = await readWhole(disk, CLUSTER_NAME);
   return bytes && decodeClusterRecord(bytes);
 }
 
-/** The record is durable when the promise resolves. */
+/** Replaces the cluster file. The record is durable when the promise resolves. */
 export function writeClusterRecord(disk: Disk, record: ClusterRecord): Promise<void> {
   return replaceWhole(disk, CLUSTER_NAME, encodeClusterRecord(record));
 }
@@ -55,7 +61,7 @@ export function encodeClusterRecord({ uuid, rejoin }: ClusterRecord): Buffer {
   return writer.copy();
 }
 
-/** Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
+/** Decodes the contents of a cluster file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeClusterRecord(bytes: Buffer): ClusterRecord {
   const body = bytes.subarray(0, -4);
   if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) {

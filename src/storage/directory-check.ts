@@ -1,6 +1,6 @@
-// Checks a data directory that no node uses and reports what a start would find: the identity, the
-// manifest, every block of every table, every large value and every batch of the log. It changes
-// nothing.
+// Checks a data directory that no node is using and reports what a node would find at startup.
+// Verifies the identity, the manifest, every block of every table, every large value and every log
+// batch. The check is read-only.
 
 import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Disk, Host } from '../host/host.ts';
@@ -20,11 +20,12 @@ export interface DirectoryFinding {
   /** Name of the file, or `log` for all log segments. */
   readonly file: string;
   /**
-   * `leftover`: harmless, deleted by the next start. `damaged`: data is missing, or a start fails.
+   * `sound`: intact. `leftover`: harmless, and deleted at the next startup. `damaged`: data is
+   * missing or startup fails.
    */
   readonly verdict: 'sound' | 'leftover' | 'damaged';
   readonly what: string;
-  /** What a start of the node would do about it; undefined if the file is sound. */
+  /** What the node would do about the finding at startup; undefined if the file is intact. */
   readonly onStart?: string;
 }
 
@@ -39,7 +40,9 @@ type CheckHost = Pick<Host, 'disk' | 'log'>;
 const REFUSES = 'refuses to open; nothing is changed';
 const SERVES_REST = 'opens; what cannot be read is CORRUPTION until other nodes have rebuilt it';
 
-/** Rejects with DIRECTORY_LOCKED if a node uses the directory, and with IO_ERROR. */
+/**
+ * Checks the data directory. Rejects with DIRECTORY_LOCKED if a node is using it, or with IO_ERROR.
+ */
 export async function checkDirectory(host: CheckHost): Promise<DirectoryReport> {
   const lock = await host.disk.lock();
   try {
@@ -140,7 +143,7 @@ class DirectoryCheck {
     this.#findings.push({ file, verdict: 'sound', what });
   }
 
-  /** Checks the log and returns the drops of manifest and log. */
+  /** Checks the log and returns the drops recorded in the manifest and the log. */
   async #log(
     identity: StoredIdentity | undefined,
     manifest: Manifest | undefined,
@@ -174,9 +177,7 @@ class DirectoryCheck {
     return map;
   }
 
-  /**
-   * Returns what `read` resolves with; undefined if it failed, which is then among the findings.
-   */
+  /** Returns the result of `read`. If it fails, records a finding and returns undefined. */
   async #attempt<T>(file: string, onStart: string, read: () => Promise<T>): Promise<T | undefined> {
     try {
       return await read();
@@ -205,7 +206,7 @@ async function soundBytes(disk: Disk, number: number): Promise<number> {
 }
 
 /**
- * Verifies every block of a table. Returns false if it is not the table that the manifest names.
+ * Verifies every block of a table. Returns false if the table does not match its manifest entry.
  * Rejects with CORRUPTION or IO_ERROR.
  */
 async function isTableSound(disk: Disk, info: TableInfo): Promise<boolean> {

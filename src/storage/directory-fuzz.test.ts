@@ -1,10 +1,10 @@
-// Mutates one file of a small data directory. The engine must then answer correctly, reject with
-// CORRUPTION, or refuse to open and say why. No answer may be missing or wrong, neither at once nor
-// after some compactions, and if `kvorum doctor` reports no damage, every read must succeed.
+// Mutates one file of a small data directory. The engine must then return correct results, reject
+// reads with CORRUPTION, or refuse to open and report why. No result may be missing or wrong,
+// either immediately or after compactions. If `kvorum doctor` reports no corruption, every read
+// must succeed.
 //
-// One case cannot be detected: if the node was not closed cleanly, a damaged end of the log looks
-// like an incomplete batch that was never acknowledged. Then writes are missing, but only the last
-// ones.
+// One case cannot be detected: if the node was not closed cleanly, a corrupt log tail looks like an
+// incomplete batch that was never acknowledged. Only the most recent writes are then missing.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -76,7 +76,7 @@ function make(engine: Engine, n: number): Written {
   return engine.write([text === undefined ? removal(key, slot) : put(key, text, slot)]);
 }
 
-/** The value of each key after the first `writes` writes. */
+/** Returns the value of each key after the first `writes` writes. */
 function stateAfter(writes: number): Map<string, string | undefined> {
   const state = new Map<string, string | undefined>();
   for (let n = 0; n < KEYS; n++) state.set(keyOf(n), undefined);
@@ -88,7 +88,8 @@ function stateAfter(writes: number): Map<string, string | undefined> {
 }
 
 /**
- * The keys that could be read, with their values. The others were refused with a permitted error.
+ * Reads all keys and returns the readable keys with their values. Every other read must fail with
+ * CORRUPTION.
  */
 async function answers(server: TestServer, engine: Engine) {
   const found = new Map<string, string | undefined>();
@@ -107,8 +108,8 @@ function isPartOf(found: ReadonlyMap<string, unknown>, state: ReadonlyMap<string
 }
 
 /**
- * The largest number of writes after which all of these answers are right; undefined if there is
- * none.
+ * Returns the largest number of writes whose resulting state matches all read results, or undefined
+ * if there is none.
  */
 function explanationOf(found: ReadonlyMap<string, unknown>, fewest: number): number | undefined {
   for (let writes = WRITES; writes >= fewest; writes--) {
@@ -129,7 +130,7 @@ async function isSound(server: TestServer): Promise<boolean> {
   return report.isSound;
 }
 
-/** Throws if the directory gives a wrong answer when `file` has the content `bytes`. */
+/** Throws if the engine returns a wrong result when `file` has the content `bytes`. */
 async function check(base: Base, file: string, bytes: Buffer): Promise<'refused' | 'opened'> {
   const server = await serverWith(new Map([...base.files, [file, bytes]]));
   const mayBeTorn = segmentNumberOf(file) !== undefined && !base.wasClosed;
@@ -158,8 +159,8 @@ async function check(base: Base, file: string, bytes: Buffer): Promise<'refused'
 }
 
 /**
- * Mutates a file and corrects its checksums, as if a bug had written it. The right answers are
- * unknown then; every operation must only end with an answer or an error.
+ * Mutates a file and recomputes its checksums, as if a bug had written it. The correct results are
+ * then unknown, so every operation only has to finish with a result or an error.
  */
 function sealedMutant(name: string, original: Buffer): fc.Arbitrary<Buffer> {
   const number = segmentNumberOf(name);
@@ -169,7 +170,7 @@ function sealedMutant(name: string, original: Buffer): fc.Arbitrary<Buffer> {
   return mutants([original]).map(resealed);
 }
 
-/** Mutates the first batch of the log segment, and cuts off the rest. */
+/** Mutates the first batch of the log segment and truncates the rest. */
 function sealedSegment(number: number, segment: Buffer): fc.Arbitrary<Buffer> {
   const head = segment.subarray(0, SEGMENT_HEADER_BYTES);
   const payloadAt = SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES;
@@ -211,7 +212,9 @@ function sealedTable(number: number, table: Buffer): fc.Arbitrary<Buffer> {
   });
 }
 
-/** The engine must open, answer and work for a while, or refuse with an error. */
+/**
+ * Checks that the engine opens, serves reads and runs for a while, or fails with an expected error.
+ */
 async function endures(base: Base, file: string, bytes: Buffer): Promise<void> {
   const server = await serverWith(new Map([...base.files, [file, bytes]]));
   await isSound(server);
@@ -230,12 +233,12 @@ for (const wasClosed of [true, false]) {
   const base = await baseOf(wasClosed);
   const names = [...base.files.keys()];
 
-  test(`${base.name}: nothing wrong, nothing refused`, async () => {
+  test(`${base.name}: an intact directory opens and reads correctly`, async () => {
     const [name = ''] = names;
     equal(await check(base, name, base.files.get(name) as Buffer), 'opened');
   });
 
-  test(`${base.name}: a mutated file costs answers, and never makes them wrong`, async () => {
+  test(`${base.name}: a mutated file may fail reads, but never gives wrong results`, async () => {
     const counts = { refused: 0, opened: 0 };
     const one = fc.constantFrom(...names).chain((name) => {
       const original = base.files.get(name) as Buffer;
@@ -249,7 +252,7 @@ for (const wasClosed of [true, false]) {
     ok(counts.opened > 10 && counts.refused > 10, JSON.stringify(counts));
   });
 
-  test(`${base.name}: wrong bytes with right checksums end in answers or refusals`, async () => {
+  test(`${base.name}: wrong bytes with valid checksums yield results or errors`, async () => {
     const one = fc.constantFrom(...names).chain((name) => {
       const sealed = sealedMutant(name, base.files.get(name) as Buffer);
       return sealed.map((bytes) => ({ name, bytes }));

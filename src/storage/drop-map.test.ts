@@ -42,7 +42,7 @@ const histories = fc.array(ranges, { maxLength: 12 }).map((each) => {
   });
 });
 
-/** The last drop of a slot, by linear search. */
+/** Returns the sequence of a slot's last drop, found by linear search. */
 function lastOf(history: readonly Drop[], keyspace: number, slot: number): number {
   const own = history.filter((each) => {
     return each.keyspace === keyspace && each.fromSlot <= slot && slot <= each.toSlot;
@@ -50,7 +50,7 @@ function lastOf(history: readonly Drop[], keyspace: number, slot: number): numbe
   return own.at(-1)?.sequence ?? 0;
 }
 
-test('any history says of any slot when it was dropped last, by any way of saying it', () => {
+test("the map returns each slot's last drop, however the map was built", () => {
   const property = fc.property(histories, fc.nat(12), (history, cut) => {
     const map = NO_DROPS.with(history.slice(0, cut)).with(history.slice(cut));
     const again = NO_DROPS.with(map.drops());
@@ -75,14 +75,14 @@ test('any history says of any slot when it was dropped last, by any way of sayin
   fc.assert(property, { numRuns: 200 });
 });
 
-test('a map never changes', () => {
+test('a map is immutable', () => {
   const map = NO_DROPS.with([drop(0, 5, 9, 10)]);
   map.with([drop(0, 5, 5, 20), drop(0, 7, 7, 21), drop(1, 0, 0, 22)]);
   deepEqual(map.drops(), [drop(0, 5, 9, 10)]);
   ok(NO_DROPS.isEmpty);
 });
 
-test('a table is hidden when every place of it was dropped after its last write', () => {
+test('a table is hidden when all its slots were dropped after its last write', () => {
   const map = NO_DROPS.with([drop(0, 10, 16_383, 9), drop(1, 0, 16_383, 9), drop(2, 0, 3, 9)]);
   ok(map.hidesTable(table([0, 10, 2, 3])));
   ok(!map.hidesTable(table([0, 9, 2, 3])));
@@ -95,7 +95,7 @@ test('a table is hidden when every place of it was dropped after its last write'
   equal(map.firstKept({ from: 12, to: 20 }, 9), 12);
 });
 
-test('the hidden share of a table counts what was dropped since it was written', () => {
+test('the hidden share of a table counts slots dropped since it was written', () => {
   const map = NO_DROPS.with([drop(0, 0, 9, 7), drop(0, 10, 14, 9), drop(1, 0, 4, 9)]);
   equal(map.hiddenShare(table([0, 0, 0, 19])), 15 / 20);
   equal(map.hiddenShare(table([0, 0, 0, 19], 7)), 5 / 20);
@@ -105,7 +105,7 @@ test('the hidden share of a table counts what was dropped since it was written',
   equal(map.hiddenShare(table([0, 16_380, 5, 9])), 5 / (4 + 16_384 + 10));
 });
 
-test('a drop is needed while a table over its slots did not heed it', () => {
+test('a drop is needed while an overlapping table has not applied it', () => {
   const map = NO_DROPS.with([drop(0, 0, 9, 10), drop(1, 0, 9, 20)]);
   const needed = (...tables: readonly TableInfo[]) => {
     const drops = map.neededBy(tables).drops();
@@ -141,7 +141,7 @@ function at(sequence: number): Drop {
   return { ...EVERYTHING, sequence };
 }
 
-test('a drop is visible at once, and settled with the manifest that is past it', () => {
+test('a drop is visible immediately, and settled once a manifest covers it', () => {
   const drops = new LiveDrops([], 2);
   drops.add(at(5));
   drops.add(at(8));
@@ -160,7 +160,7 @@ test('a drop is visible at once, and settled with the manifest that is past it',
   ok(drops.areSettled);
 });
 
-test('what no table needs is forgotten, but not before it is settled', () => {
+test('a drop that no table needs is forgotten, but not before it is settled', () => {
   const drops = new LiveDrops([at(3)], 3);
   drops.add(at(8));
   drops.settle(7, TABLES);

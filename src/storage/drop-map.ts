@@ -1,14 +1,13 @@
-// The drops of all slots: for each slot the sequence of its last drop, or 0 if it was never
-// dropped. An entry that is older than the last drop of its slot is hidden, in memtables and tables
-// alike.
+// Maps each slot to the sequence of its last drop, or to 0 if it was never dropped. An entry that
+// is older than the last drop of its slot is hidden, in both memtables and tables.
 //
 //   places 3 to 5: 812 · places 81,920 to 98,303: 901
 //
-// Slots are dropped in ranges, and a later drop replaces an earlier one. So checking an entry costs
-// a binary search among some ranges that do not overlap, however many drops there were.
+// Slots are dropped in ranges, and a later drop replaces an earlier drop. Checking an entry
+// therefore costs one binary search over non-overlapping ranges, however many drops there were.
 //
-// A map is immutable: a reader keeps the one that it started with. Places are those of
-// key-region.ts: keyspace · 2^14 + slot.
+// A map is immutable, so a reader keeps the map that it started with. A place is the global slot
+// index from key-region.ts: keyspace · 2^14 + slot.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
@@ -23,13 +22,13 @@ export interface Drop extends SlotRange {
 
 type TableExtent = Pick<TableInfo, 'firstKey' | 'lastKey' | 'sequenceMax'>;
 
-/** Places of one keyspace whose last drop has this sequence. */
+/** A range of slots in one keyspace whose last drop has the same sequence. */
 interface Run extends Span {
   readonly sequence: number;
 }
 
 export class DropMap {
-  /** Ascending, and without overlaps. */
+  /** The dropped ranges, in ascending order and without overlaps. */
   readonly #runs: readonly Run[];
   readonly isEmpty: boolean;
 
@@ -39,7 +38,7 @@ export class DropMap {
     this.isEmpty = runs.length === 0;
   }
 
-  /** Sequence of the slot's last drop; 0 if there is none. */
+  /** Returns the sequence of the slot's last drop, or 0 if it was never dropped. */
   sequenceAt({ keyspace, slot }: Pick<EngineKey, 'keyspace' | 'slot'>): number {
     return this.isEmpty ? 0 : this.#sequenceOf(keyspace * SLOT_COUNT + slot);
   }
@@ -50,7 +49,8 @@ export class DropMap {
   }
 
   /**
-   * First place of the span without a drop after `sequence`; the end of the span if all have one.
+   * Returns the first slot index in the span that has no drop after `sequence`, or the end of the
+   * span if there is none.
    */
   firstKept(span: Span, sequence: number): number {
     let place = span.from;
@@ -63,8 +63,8 @@ export class DropMap {
   }
 
   /**
-   * Whether drops hide all entries of the table. `isWritten` tells whether a keyspace was ever
-   * written to: the range of a table may include keyspaces of which it has no entries.
+   * Whether drops hide all entries of the table. `isWritten` reports whether a keyspace was ever
+   * written to, because a table's key range may span keyspaces in which it has no entries.
    */
   hidesTable(table: TableExtent, isWritten = (_: KeyspaceNumber) => true): boolean {
     if (this.isEmpty) return false;
@@ -75,7 +75,7 @@ export class DropMap {
     });
   }
 
-  /** Slots of the keyspace in which the table may have visible entries. */
+  /** Returns the slots of the keyspace in which the table may have visible entries. */
   shownSlots(table: TableExtent, keyspace: KeyspaceNumber): Slot[] {
     const { from, to } = partIn(spanOf(table), keyspace);
     const slots: Slot[] = [];
@@ -86,8 +86,9 @@ export class DropMap {
   }
 
   /**
-   * Share of the table's slots that were dropped since it was written. Keyspaces without drops in
-   * the middle of its range do not count: the table may have no entries there.
+   * Returns the fraction of the table's slots that were dropped since it was written. Keyspaces
+   * without drops in the middle of the table's range are ignored, because the table may have no
+   * entries there.
    */
   hiddenShare(table: TableInfo): number {
     const span = spanOf(table);
@@ -99,7 +100,10 @@ export class DropMap {
     return placesIn(this.#within(span, table.droppedUpTo)) / placesIn(counted);
   }
 
-  /** Adds drops. Each must be later than all earlier drops of the same slots. */
+  /**
+   * Returns a map with the drops added. Each drop must be later than all previous drops of the same
+   * slots.
+   */
   with(drops: readonly Drop[]): DropMap {
     return this.#coveredBy(
       drops.map(({ keyspace, fromSlot, toSlot, sequence }) => {
@@ -109,19 +113,22 @@ export class DropMap {
     );
   }
 
-  /** The drops that still hide entries of one of the tables. */
+  /** Returns the drops that still hide entries in at least one of the tables. */
   neededBy(tables: readonly TableInfo[]): DropMap {
     if (this.isEmpty) return this;
     const needed = tables.flatMap((table) => this.#within(spanOf(table), table.droppedUpTo));
     return NO_DROPS.#coveredBy(needed);
   }
 
-  /** Adds the drops of `later` that come after `sequence`; `later` must include this map. */
+  /**
+   * Returns a map with the drops of `later` that come after `sequence` added. `later` must include
+   * this map.
+   */
   withLater(later: DropMap, sequence: number): DropMap {
     return this.#coveredBy(later.#runs.filter((run) => run.sequence > sequence));
   }
 
-  /** The map as the smallest list of drops, ordered by keyspace and slot. */
+  /** Returns the map as a minimal list of drops, ordered by keyspace and slot. */
   drops(): Drop[] {
     return this.#runs.map(({ from, to, sequence }) => {
       return {
@@ -138,7 +145,7 @@ export class DropMap {
     return run !== undefined && run.from <= place ? run.sequence : 0;
   }
 
-  /** The parts of the span with drops after the sequence `after`. */
+  /** Returns the parts of the span that have drops after the sequence `after`. */
   #within(span: Span, after: number): Run[] {
     const parts: Run[] = [];
     for (let at = firstEndingAfter(this.#runs, span.from); at < this.#runs.length; at++) {
@@ -150,7 +157,7 @@ export class DropMap {
     return parts;
   }
 
-  /** Lays the runs over this map, one after the other. */
+  /** Returns a copy of this map with the runs overlaid in order. */
   #coveredBy(later: readonly Run[]): DropMap {
     if (later.length === 0) return this;
     const runs = [...this.#runs];
@@ -167,7 +174,7 @@ export class DropMap {
   }
 }
 
-/** Index of the run that has the place, or else of the next one. */
+/** Returns the index of the run that contains the slot index `place`, or else of the next run. */
 function firstEndingAfter(runs: readonly Run[], place: number): number {
   let low = 0;
   for (let high = runs.length; low < high; ) {
@@ -178,7 +185,7 @@ function firstEndingAfter(runs: readonly Run[], place: number): number {
   return low;
 }
 
-/** Makes one run of neighbours with the same keyspace and sequence. */
+/** Merges adjacent runs that have the same keyspace and sequence. */
 function joined(runs: readonly Run[]): Run[] {
   const all: Run[] = [];
   for (const run of runs) {
@@ -207,7 +214,7 @@ function partIn({ from, to }: Span, keyspace: number): Span {
   return { from: Math.max(from, first), to: Math.min(to, first + SLOT_COUNT) };
 }
 
-/** One part for each keyspace. */
+/** Splits the span at keyspace boundaries. */
 function partsOf(span: Span): Span[] {
   const [first, last] = [keyspaceOf(span.from), keyspaceOf(span.to - 1)];
   return Array.from({ length: last + 1 - first }, (_, at) => partIn(span, first + at));
@@ -216,18 +223,19 @@ function partsOf(span: Span): Span[] {
 export const NO_DROPS = new DropMap();
 
 /**
- * The drops that may still hide entries. Readers see a drop at once, like a write. Compactions may
- * apply it only when it is settled, that is, when all writes up to it are flushed and the manifest
- * says so. Otherwise a log that lost its end would leave half of a drop behind: tables without the
- * newer values, older values visible again, and the drop's sequence free to be used a second time.
+ * Tracks the drops that may still hide entries. Readers see a drop immediately, like a write.
+ * Compactions may apply a drop only once it is settled, that is, once all writes up to it are
+ * flushed and the manifest records that. Otherwise a log that lost its tail would leave a partially
+ * applied drop: tables without the newer values, older values visible again, and the drop's
+ * sequence available for reuse.
  *
  *   add ──► visible ──flushed──► settled ──► applied by compactions ──► forgotten
  *          (in the log)         (in the manifest)
  *
- * Each table records up to which sequence drops were applied to it (`droppedUpTo`). All memtables
- * that wait for a flush are newer than a settled drop, so it is forgotten when every table that
- * overlaps its slots has applied it or is deleted. Flushed memtables may have older entries:
- * readers know the drop until those are released.
+ * Each table records the sequence up to which drops were applied to it (`droppedUpTo`). All
+ * memtables that await a flush are newer than a settled drop, so the drop is forgotten once every
+ * table that overlaps its slots has applied it or has been deleted. Flushed memtables may have
+ * older entries, so readers keep seeing the drop until those memtables are released.
  */
 export class LiveDrops {
   #settled: DropMap;
@@ -235,12 +243,12 @@ export class LiveDrops {
   /** Drops after `#settledUpTo`, oldest first. */
   #unsettled: Drop[] = [];
   #visible: DropMap;
-  /** Drops that #visible lacks, oldest first. */
+  /** Drops that have not yet been added to #visible, oldest first. */
   #added: Drop[] = [];
-  /** Sequence of the oldest write that is in a memtable; 0 if there is none. */
+  /** Returns the sequence of the oldest write in any memtable, or 0 if there is none. */
   neededFrom = () => 0;
 
-  /** Takes the drops and the flushed sequence of the manifest. */
+  /** `drops` and `flushedSequence` come from the manifest. */
   constructor(drops: readonly Drop[], flushedSequence: number) {
     this.#settled = NO_DROPS.with(drops);
     this.#settledUpTo = flushedSequence;
@@ -258,7 +266,7 @@ export class LiveDrops {
     return this.#settled;
   }
 
-  /** Drops up to this sequence are settled, later ones are not. */
+  /** The sequence up to which drops are settled. */
   get settledUpTo(): number {
     return this.#settledUpTo;
   }
@@ -267,25 +275,26 @@ export class LiveDrops {
     return this.#unsettled.length === 0;
   }
 
-  /** Adds a drop, which must be later than all others. */
+  /** Adds a drop, which must be later than all previous drops. */
   add(drop: Drop): void {
     this.#unsettled.push(drop);
     this.#added.push(drop);
   }
 
-  /** The drops that a manifest with this flushed sequence settles. */
+  /** Returns the drops that a manifest with this flushed sequence settles. */
   upTo(flushedSequence: number): DropMap {
     return this.#settled.with(this.#unsettled.filter((drop) => drop.sequence <= flushedSequence));
   }
 
   /**
-   * Called when the manifest with this flushed sequence is durable; `tables` are all its tables.
+   * Settles drops once the manifest with this flushed sequence is durable. `tables` lists all
+   * tables in that manifest.
    */
   settle(flushedSequence: number, tables: readonly TableInfo[]): void {
     this.#settled = this.upTo(flushedSequence).neededBy(tables);
     this.#settledUpTo = flushedSequence;
     this.#unsettled = this.#unsettled.filter((drop) => drop.sequence > flushedSequence);
-    // Drops that are not settled hide entries of tables, even if they are older than all memtables.
+    // Unsettled drops hide table entries even if the drops are older than all memtables.
     const needed = Math.min(this.neededFrom() || flushedSequence, flushedSequence);
     this.#visible = this.#settled.withLater(this.visible, needed);
   }
@@ -305,7 +314,9 @@ export function writeSlotRange(
   writer.u16(toSlot);
 }
 
-/** Throws BAD_BYTES if the range is empty or has slots that do not exist. */
+/**
+ * Reads a slot range. Throws BAD_BYTES if the range is empty or includes slots that do not exist.
+ */
 export function readSlotRange(reader: ByteReader): SlotRange {
   const keyspace = reader.u8() as KeyspaceNumber;
   const fromSlot = reader.u16() as Slot;

@@ -8,7 +8,7 @@ import type { Change } from './engine-key.ts';
 import type { EngineOptions } from './open-engine.ts';
 import { EVERYTHING, OWNER, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 
-/** A memtable holds five writes of this file. */
+/** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };
 const VALUE = 'v'.repeat(80);
 const RESERVED = 100_000;
@@ -39,7 +39,7 @@ async function keysOf(server: TestServer, reader: Reader): Promise<string> {
   return (await server.settle(scanAll(reader))).map(({ key }) => String(key)).join(' ');
 }
 
-test('what was dropped is gone, what is beside it or comes later is not', async () => {
+test("a drop removes its slots' keys, but not other slots or later writes", async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await fill(server, engine, 20);
@@ -64,7 +64,7 @@ test('what was dropped is gone, what is beside it or comes later is not', async 
   }
 });
 
-test('a dropped keyspace takes its tables with it, unread, and is forgotten', async () => {
+test('dropping a keyspace deletes its tables without reading them', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await fill(server, engine, 100);
@@ -86,7 +86,7 @@ test('a dropped keyspace takes its tables with it, unread, and is forgotten', as
   equal((await server.settle(scanAll(engine))).length, 6);
 });
 
-test('slots that are given up in waves share one flush, at another time on each node', async () => {
+test('slots released in waves share one flush, at a different time on each node', async () => {
   const freedMs = new Set<number>();
   for (const digit of ['1', '2', '3']) {
     const server = new TestServer();
@@ -109,7 +109,7 @@ test('slots that are given up in waves share one flush, at another time on each 
   equal(freedMs.size, 3);
 });
 
-test('the flush of given-up slots comes soon after a drop, and when space gets low', async () => {
+test('released slots are flushed early after a drop or when disk space is low', async () => {
   const hurries: ((server: TestServer, engine: Engine) => unknown)[] = [
     (_, engine) => engine.drop(slots(0, 0, 1)),
     (server) => server.machine.directory.setCapacity(RESERVED),
@@ -125,7 +125,7 @@ test('the flush of given-up slots comes soon after a drop, and when space gets l
   }
 });
 
-test('other keyspaces stay, and what is between two of them is compacted away', async () => {
+test('a keyspace dropped between two other keyspaces is compacted away', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   const inKeyspace = (keyspace: number, n: number): Change => ({
@@ -149,7 +149,7 @@ test('other keyspaces stay, and what is between two of them is compacted away', 
   deepEqual([await countOf(0), await countOf(1), await countOf(2)], [40, 0, 40]);
 });
 
-test('a drop heals what is damaged in its slots, and only there', async () => {
+test('a drop clears corruption in its own slots only', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await fill(server, engine, 60);
@@ -186,7 +186,7 @@ test('a drop heals what is damaged in its slots, and only there', async () => {
   equal((await server.settle(scanAll(again))).length, 60);
 });
 
-test('a drop that never became durable leaves everything as it was', async () => {
+test('a drop that never became durable has no effect after a restart', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await fill(server, engine, 40);
@@ -203,7 +203,7 @@ test('a drop that never became durable leaves everything as it was', async () =>
   equal(left.replace(' later', ''), before, 'only what came before the drop may be durable');
 });
 
-test('a compaction before the drop is flushed brings nothing back', async () => {
+test('a compaction before the drop is flushed resurrects nothing', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   for (let n = 0; n < 40; n++) {
@@ -212,7 +212,7 @@ test('a compaction before the drop is flushed brings nothing back', async () => 
   engine.snapshot().release();
   await server.world.runUntil(() => engine.stats().sealedMemtables === 0);
   await server.settle(engine.close());
-  // The start compacts. No memtable has an entry that is older than the drop.
+  // Startup triggers a compaction. No memtable has an entry that is older than the drop.
   const again = await server.restart(TINY);
   again.drop(EVERYTHING);
   await server.settle(again.write([put('later', VALUE)]).durable);
@@ -222,7 +222,7 @@ test('a compaction before the drop is flushed brings nothing back', async () => 
   equal(await server.settle(textAt(again, 'k5', 500)), undefined);
 });
 
-test('each slot dropped on its own is as good as all at once', async () => {
+test('dropping slots in small ranges is equivalent to dropping them all at once', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await fill(server, engine, 60);
@@ -240,7 +240,7 @@ test('each slot dropped on its own is as good as all at once', async () => {
   equal((await server.settle(scanAll(engine))).length, 6);
 });
 
-test('a part of a table that was dropped gives its space back', async () => {
+test('dropping part of a table reclaims its space', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await fill(server, engine, 80);
@@ -251,7 +251,7 @@ test('a part of a table that was dropped gives its space back', async () => {
   equal((await server.settle(scanAll(engine))).length, 40);
 });
 
-test('a page passes over many dropped keys, but not over all of them at once', async () => {
+test('a scan page skips many dropped keys, but only up to a limit', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const changes = Array.from({ length: 10_000 }, (_, n) => put(`k${n}`, 'x', n));
@@ -268,7 +268,7 @@ test('a page passes over many dropped keys, but not over all of them at once', a
   deepEqual(counts, [0, 0, 1]);
 });
 
-test('a poisoned or closed engine refuses to drop', async () => {
+test('a poisoned or closed engine rejects drops', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   await server.fill(engine, ['a']);
@@ -284,12 +284,12 @@ test('a poisoned or closed engine refuses to drop', async () => {
   equal(await textAt(again, 'a'), 'value of a');
 });
 
-test('doctor tells of drops, and does not read what they hide', async () => {
+test('doctor reports drops and does not read the tables that they hide', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await fill(server, engine, 40);
   await server.settle(engine.drop(EVERYTHING).durable);
-  // Before the tables are deleted.
+  // The tables have not been deleted yet.
   ok(tables(server).length > 0);
   const look = async () => {
     server.machine.crash();
@@ -314,7 +314,7 @@ test('doctor tells of drops, and does not read what they hide', async () => {
   match(manifest?.what ?? '', /without what 1 drops hide/);
 });
 
-test('what was flushed last is looked up in memory, but not what was dropped', async () => {
+test('recently flushed keys are served from memory unless they were dropped', async () => {
   const server = new TestServer();
   const engine = await server.restart({ ...TINY, sealedMax: 3 });
   await fill(server, engine, 40);
@@ -334,11 +334,11 @@ test('what was flushed last is looked up in memory, but not what was dropped', a
   equal(await asksTables(39), false);
 });
 
-test('a crash leaves what was replaced or what replaces it, whole', async () => {
+test('replace is atomic: a crash leaves either the old or the new contents', async () => {
   const found = new Set<string>();
   for (let seed = 0; seed < 20; seed++) {
     const server = new TestServer(seed);
-    // Each write begins a batch of its own.
+    // Each write starts its own batch.
     const engine = await server.restart({ batchBytesTarget: 1 });
     await server.fill(engine, ['a', 'b']);
     const { durable } = engine.replace(EVERYTHING, [put('c', 'new'), put('b', 'new')]);

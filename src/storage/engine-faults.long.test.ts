@@ -37,18 +37,21 @@ const TINY: EngineOptions = {
   verifies: 'all',
 };
 
-/** Most writes put or remove one of a few keys in three slots; a few drop two of the slots. */
+/**
+ * One write. Most writes put or remove one of a few keys in three slots; a few drop two of the
+ * slots.
+ */
 type Made = Change | SlotRange;
 
 /** The writes of one run. */
 interface Script {
   readonly options: EngineOptions;
   readonly writes: number;
-  /** At the end, the keys of this many first writes are read one by one. */
+  /** Number of initial writes whose keys are read back individually at the end. */
   readonly keys: number;
-  /** Key of write n. */
+  /** Returns the key of write n. */
   keyOf(n: number): EngineKey;
-  /** Value of write n; undefined for a removal. */
+  /** Returns the value of write n, or undefined for a removal. */
   textOf(n: number): string | undefined;
 }
 
@@ -60,10 +63,7 @@ const SMALL_VALUES: Script = {
   textOf: (n) => (n % 4 === 3 ? undefined : `${n} `.repeat(12)),
 };
 
-/**
- * Three keys are overwritten again and again. Every fourth value is kept, so there is garbage
- * around it.
- */
+/** Three keys are overwritten repeatedly. Every fourth value stays live, surrounded by garbage. */
 const LARGE_VALUES: Script = {
   options: { ...TINY, memtableBytesMax: 2_000, largeValueBytes: 100 },
   writes: 36,
@@ -85,7 +85,7 @@ function madeBy({ keyOf, textOf }: Script, n: number, before: readonly Made[]): 
   return { ...at, kind: 'put', value: Buffer.from(text), growth };
 }
 
-/** The state after these writes: slot and value by key. */
+/** The expected state of the engine: maps each key to its slot and value. */
 type State = Map<string, { readonly slot: number; readonly value: string }>;
 
 function stateAfter(writes: readonly Made[]): State {
@@ -103,7 +103,8 @@ function stateAfter(writes: readonly Made[]): State {
 }
 
 /**
- * What a client of the engine knows: the writes that were accepted, and how many were confirmed.
+ * A client's view of the engine: the accepted writes, and how many of them were confirmed as
+ * durable.
  */
 class Trace {
   readonly taken: Made[] = [];
@@ -131,7 +132,9 @@ class Trace {
     await engine.close();
   }
 
-  /** Records an error, which is permitted while faults are injected. */
+  /**
+   * Runs the script and records any error, because errors are permitted while faults are injected.
+   */
   async endure(host: Host): Promise<void> {
     await this.live(host).catch((error) => this.#noteError(error));
   }
@@ -166,8 +169,8 @@ class Trace {
   }
 
   /**
-   * The state must be that after some number of accepted writes, and all confirmed writes must be
-   * among them.
+   * Restarts the engine and checks that its state matches a prefix of the accepted writes that
+   * includes all confirmed writes.
    */
   async checkAfter(server: TestServer, where: string): Promise<void> {
     const { keyOf, keys, options } = this.#script;
@@ -192,7 +195,7 @@ class Trace {
   }
 }
 
-test('a life without faults flushes and compacts', async () => {
+test('a run without faults flushes and compacts', async () => {
   const server = new Server();
   const trace = new Trace(SMALL_VALUES);
   await server.settle(trace.live(server.machine.boot()));
@@ -201,7 +204,7 @@ test('a life without faults flushes and compacts', async () => {
   await trace.checkAfter(server, 'after a clean close');
 });
 
-test('a life of large values moves them', async () => {
+test('a run with large values relocates them', async () => {
   const server = new Server();
   const trace = new Trace(LARGE_VALUES);
   await server.settle(trace.live(server.machine.boot()));
@@ -218,7 +221,7 @@ for (const [values, script, seed, step] of [
   ['small', SMALL_VALUES, 3, 4 * STRIDE],
   ['large', LARGE_VALUES, 4, 2 * STRIDE],
 ] as const) {
-  test(`a power cut at any event loses no ${values} value, seed ${seed}, by ${step}`, async () => {
+  test(`power cuts at any event lose no ${values} value, seed ${seed}, step ${step}`, async () => {
     let cuts = 0;
     for (let events = 1, isDone = false; !isDone; events += step) {
       const server = new Server(seed);
@@ -242,7 +245,7 @@ const FAULTS = [
 ] as const;
 
 for (const { values, script, code, errno } of FAULTS) {
-  test(`operation k fails with ${code}: ${values} values or errors, nothing lost`, async () => {
+  test(`${code} on any one disk operation loses no ${values} values`, async () => {
     const errors = new Set<ErrorCode>();
     let operations = 0;
     for (let k = 1, isPast = false; !isPast; k += STRIDE) {
@@ -262,7 +265,7 @@ for (const { values, script, code, errno } of FAULTS) {
   });
 }
 
-/** Exactly one operation fails. */
+/** A disk on which exactly one operation fails. */
 class FaultyDisk implements Disk {
   readonly #disk: Disk;
   readonly #directory: SimDirectory;
@@ -322,7 +325,7 @@ class FaultyDisk implements Disk {
       size: () => file.size(),
       append: async (bytes) => {
         if (!this.#strikes()) return file.append(bytes);
-        // After a short write, a part of the refused bytes may be in the file.
+        // After a short write, some of the bytes may be in the file even though the write failed.
         await file.append(bytes.subarray(0, bytes.length >> 1));
         throw this.#fault(file.name);
       },
@@ -365,7 +368,7 @@ class FaultyDisk implements Disk {
   }
 }
 
-test('codes of injected faults are ours', () => {
+test('injected faults map to Kvorum error codes', () => {
   for (const { code, errno } of FAULTS) {
     ok(hasCode(diskError('a', Object.assign(new Error('x'), { code: errno })), code));
   }

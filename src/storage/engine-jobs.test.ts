@@ -1,4 +1,5 @@
-// The thread of the background jobs may die at any moment, mostly for lack of memory.
+// The worker thread for background jobs may die at any moment, usually because it runs out of
+// memory.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -15,7 +16,10 @@ const TINY: EngineOptions = {
   verifies: 'all',
 };
 
-/** The first two jobs of each name write their files, and then their thread dies. */
+/**
+ * Wraps `jobs` so that the first two jobs of each kind write their files and then fail as if their
+ * thread had died.
+ */
 function dying(jobs: Jobs): Jobs & { readonly deaths: Map<string, number> } {
   const deaths = new Map<string, number>();
   return {

@@ -9,7 +9,7 @@ export interface EngineKey {
   readonly key: Buffer;
 }
 
-/** The engine copies key and value before write() returns. */
+/** A change to one key. The engine copies the key and value before write() returns. */
 export type Change = Put | Removal;
 
 export interface Put extends EngineKey {
@@ -30,8 +30,8 @@ export interface Removal extends EngineKey {
 }
 
 /**
- * Change of the number of live keys in the slot. The writer supplies it, because it has just read
- * the key: the engine would have to read the disk to find out.
+ * The change in the number of live keys in the slot. The writer supplies it because the writer has
+ * just read the key, whereas the engine would need a disk read to find out.
  */
 export type Growth = -1 | 0 | 1;
 
@@ -45,17 +45,17 @@ export interface Digest {
 }
 
 export interface Stored {
-  /** Owned by the engine: never change it. */
+  /** The stored bytes. The engine owns this buffer, so callers must not modify it. */
   readonly value: Buffer;
   /** Sequence of the write that stored the value. */
   readonly sequence: number;
 }
 
 /**
- * Purpose of a write, which decides how much free space it needs. `data` needs more than the
- * reserve. `upkeep` (deletes, and the writes that they cause) lets space be freed later, so half of
- * the reserve is enough. `drop` erases something for good, or accompanies that, and is accepted
- * down to the last byte.
+ * The purpose of a write, which determines how much free disk space it needs. `data` needs more
+ * than the reserve. `upkeep` (deletes and the writes that they cause) allows space to be freed
+ * later, so half of the reserve is enough. `drop` erases data permanently, or accompanies such a
+ * write, and is accepted until the disk is completely full.
  */
 export type SpaceUse = 'data' | 'upkeep' | 'drop';
 

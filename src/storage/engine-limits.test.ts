@@ -8,7 +8,7 @@ import type { EngineOptions } from './open-engine.ts';
 import { tableName } from './table-entry.ts';
 import { at, put, scanAll, TestServer, textAt } from './test-engine.ts';
 
-/** A memtable holds five writes of this file. */
+/** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };
 const VALUE = 'v'.repeat(80);
 
@@ -24,12 +24,12 @@ async function checkAll(server: TestServer, engine: Engine, to: number) {
   }
 }
 
-test('no room for a table: writes are refused, reads go on, it heals by itself', async () => {
+test('a full disk rejects writes, still serves reads and recovers automatically', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await write(server, engine, 1, 20);
   const { directory } = server.machine;
-  // Until nothing is left to compact, because compaction would free space.
+  // Wait until nothing is left to compact, because compaction would free space.
   await server.world.runFor(5_000);
   const free = directory.usedBytes() + 450;
   directory.setCapacity(free);
@@ -60,7 +60,7 @@ test('no room for a table: writes are refused, reads go on, it heals by itself',
   await checkAll(server, await server.restart(TINY), taken + 30);
 });
 
-test('writes that flushing cannot keep up with are slowed, then refused', async () => {
+test('writes that outpace flushing are delayed, then rejected', async () => {
   const server = new TestServer();
   const engine = await server.restart({ ...TINY, sealedMax: 2 });
   server.machine.directory.setPace({ syncMs: 100 });
@@ -71,7 +71,7 @@ test('writes that flushing cannot keep up with are slowed, then refused', async 
       taken += 1;
     } catch (error) {
       ok(hasCode(error, 'OVERLOADED'), String(error));
-      // All refused writes share one error, so that a refusal costs less than a write.
+      // All rejected writes share one error object, so that a rejection costs less than a write.
       throws(
         () => engine.write([put('no', VALUE)]),
         (again) => again === error,
@@ -87,7 +87,7 @@ test('writes that flushing cannot keep up with are slowed, then refused', async 
   await checkAll(server, engine, taken + 3);
 });
 
-test('pressure grows steadily from nothing to the longest delay, and ends in a refusal', () => {
+test('backpressure grows from no delay to the maximum delay, then rejects writes', () => {
   let before = 0;
   for (let fill = 0; fill <= 4; fill += 0.01) {
     const sealed = Math.min(3, Math.floor(fill));
@@ -100,7 +100,7 @@ test('pressure grows steadily from nothing to the longest delay, and ends in a r
   equal(pressureOf({ sealed: 3, sealedMax: 3, activeFill: 1 }).kind, 'refuse');
 });
 
-test('a snapshot keeps its tables through compactions; without it their files go', async () => {
+test('a snapshot pins its tables across compactions until it is released', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   await write(server, engine, 1, 30);
@@ -120,7 +120,7 @@ test('a snapshot keeps its tables through compactions; without it their files go
   equal(tableFiles().length, live());
 });
 
-test('one budget is enough: memtables and cache keep to their shares of it', async () => {
+test('memtables and the block cache stay within their shares of one memory budget', async () => {
   const server = new TestServer();
   const memoryBytes = 12 * 600;
   const engine = await server.restart({ memoryBytes, tableBytesTarget: 2_000, verifies: 'all' });
@@ -164,7 +164,7 @@ test('filters and other indexes take their memory from the block cache', async (
   equal((await readAll())['block-cache'], before['block-cache']);
 });
 
-test('the memory for a write larger than a memtable goes with its flush', async () => {
+test('the memory for a write larger than a memtable is freed by its flush', async () => {
   const server = new TestServer();
   const engine = await server.restart({ ...TINY, sealedMax: 3 });
   const flush = async () => {
@@ -184,7 +184,7 @@ test('the memory for a write larger than a memtable goes with its flush', async 
   equal(await asksTables('a', 'second'), true);
 });
 
-test('put takes nothing that write would refuse', async () => {
+test('put declines whatever write would reject', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const change = new ChangeView().of(put('a', 'x'));
@@ -200,7 +200,7 @@ test('put takes nothing that write would refuse', async () => {
   await server.settle(closing);
 });
 
-test('peek leaves a damaged block to get, which reports it', async () => {
+test('peek defers a corrupt block to get, which reports the corruption', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   await server.fill(engine, ['a', 'b']);

@@ -21,7 +21,7 @@ import type { Change, EngineKey, Growth } from './engine-key.ts';
 import type { EngineOptions } from './open-engine.ts';
 import { at, EVERYTHING, TestServer } from './test-engine.ts';
 
-/** So small that a few hundred writes reach every limit. */
+/** Limits so small that a few hundred writes reach all of them. */
 const TINY: EngineOptions = {
   memtableBytesMax: 8 * 1024,
   segmentBytesMax: 16 * 1024,
@@ -70,7 +70,7 @@ class Model {
     return this.#writes.reduce((newest, { time }) => Math.max(newest, time), 0);
   }
 
-  /** Number of live keys in a slot, counted one by one. */
+  /** Returns the number of live keys in a slot, counted directly. */
   countOf(keyspace: KeyspaceNumber, slot: Slot): number {
     const range = { keyspace, fromSlot: slot, toSlot: slot };
     const held = [...this.#now].filter(([name]) => isIn(range, name));
@@ -120,7 +120,7 @@ function isIn({ keyspace, fromSlot, toSlot }: SlotRange, name: string): boolean 
   return Number(ofKeyspace) === keyspace && Number(slot) >= fromSlot && Number(slot) <= toSlot;
 }
 
-/** Moves key and value into one larger buffer, as they lie in what a client sent. */
+/** Moves the key and value into one larger buffer, as they would be in a client request. */
 function within(change: ChangeView): ChangeView {
   const { key, value } = change;
   const bytes = Buffer.concat([Buffer.from('SET '), key.view(), Buffer.from(' '), value.view()]);
@@ -129,7 +129,7 @@ function within(change: ChangeView): ChangeView {
   return change;
 }
 
-/** The expected result of a scan of `range`, as text. */
+/** Returns the expected result of a scan of `range`, as text. */
 function expected(state: ReadonlyMap<string, Held>, range: ScanRange): string[] {
   const { after: key, fromSlot: slot } = range;
   const from = key === undefined ? '' : nameOf({ ...range, slot, key });
@@ -199,7 +199,10 @@ class Run {
     );
   }
 
-  /** Writes a single change with put(), half of the time; undefined if write() must take it. */
+  /**
+   * Writes a single change with put() half of the time. Returns undefined if write() must be used
+   * instead.
+   */
   #put([change, ...others]: readonly Change[], time: number): Written | undefined {
     if (change === undefined || others.length > 0 || this.#random.chance(0.5)) return undefined;
     const engine = this.#open;
@@ -255,7 +258,7 @@ class Run {
     deepEqual(shown, state.get(nameOf(at)), nameOf(at));
   }
 
-  /** Compares peek() with the model, or with what get() finds where only get() can tell. */
+  /** Compares peek() with the model, falling back to get() if the key is on disk. */
   async #peek(): Promise<void> {
     const at = this.#at();
     const found = this.#found;

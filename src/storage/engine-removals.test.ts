@@ -5,7 +5,7 @@ import type { Engine } from './engine.ts';
 import type { EngineOptions } from './open-engine.ts';
 import { EVERYTHING, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 
-/** A memtable holds five writes of this file. */
+/** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };
 const VALUE = 'v'.repeat(80);
 
@@ -20,7 +20,7 @@ async function keysOf(server: TestServer, engine: Engine): Promise<string> {
   return (await server.settle(scanAll(engine))).map(({ key }) => key.toString()).join(' ');
 }
 
-test('what was removed is gone wherever its value stands, and may come again', async () => {
+test('a removal hides a value in a memtable or table, and the key can be rewritten', async () => {
   for (const depth of ['memtable', 'tables'] as const) {
     const server = new TestServer();
     const engine = await server.restart(TINY);
@@ -42,7 +42,7 @@ test('what was removed is gone wherever its value stands, and may come again', a
   }
 });
 
-test('of one write the last change of a key counts', async () => {
+test('within one write, the last change to a key wins', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   await server.fill(engine, ['a', 'b']);
@@ -55,7 +55,7 @@ test('of one write the last change of a key counts', async () => {
   }
 });
 
-test('a restart at any moment brings nothing back that was durably removed', async () => {
+test('a restart at any moment never resurrects a durably removed key', async () => {
   for (let events = 0; events < 150; events += 3) {
     const server = new TestServer();
     const engine = await server.restart(TINY);
@@ -71,7 +71,7 @@ test('a restart at any moment brings nothing back that was durably removed', asy
   }
 });
 
-test('when everything is removed no table is left, and the log is still missed', async () => {
+test('removing all keys leaves no table, but a missing log is still detected', async () => {
   const server = new TestServer();
   const engine = await server.restart(TINY);
   const keys = Array.from({ length: 60 }, (_, n) => `k${n}`);
@@ -86,10 +86,10 @@ test('when everything is removed no table is left, and the log is still missed',
   match(refused.message, /missing, though the manifest names it/);
 });
 
-test('a removal outlives the suspect that may know its key', async () => {
+test('a removal is kept while a corrupt table may contain its key', async () => {
   const server = new TestServer();
   const engine = await server.restart({ ...TINY, memtableBytesMax: 9_000 });
-  // There are two blocks. The second one is damaged, the first one stays readable.
+  // The table has two blocks. The second block gets corrupted, and the first stays readable.
   await server.settle(engine.write([put('a', VALUE, 7), put('b', 'b'.repeat(8_500), 9)]).durable);
   await settleDown(server, engine, 'x');
   await server.settle(engine.close());
@@ -111,7 +111,7 @@ test('a removal outlives the suspect that may know its key', async () => {
   }
 });
 
-test('while space is low every removal is flushed, also one during a flush', async () => {
+test('while space is low, every removal is flushed, even one made during a flush', async () => {
   const server = new TestServer();
   const engine = await server.restart({ reserve: { kind: 'bytes', bytes: 80_000 } });
   const { directory } = server.machine;
@@ -121,7 +121,7 @@ test('while space is low every removal is flushed, also one during a flush', asy
   const remove = (key: string) => server.settle(engine.write([removal(key)], 0, 'upkeep').durable);
   await remove('a');
   await server.world.runFor(1_900);
-  // This flush is still running when the one for the removal of `a` would begin.
+  // This flush is still running when the flush for the removal of `a` would begin.
   directory.setPace({ syncMs: 100 });
   engine.snapshot().release();
   await remove('b');

@@ -1,5 +1,5 @@
-// A sector that the disk cannot read is damage like a wrong checksum. It must not wait for the next
-// pass of the background check, which comes a week later.
+// An unreadable disk sector is corruption, just like a wrong checksum. Handling it must not wait
+// for the next scrub pass, which comes a week later.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,11 +14,14 @@ import { type EngineOptions, openEngine } from './open-engine.ts';
 import { runJob as scrub } from './scrub/scrub-job.ts';
 import { OWNER, put, TestServer, textAt } from './test-engine.ts';
 
-/** A memtable holds five writes of this file. */
+/** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, sealedMax: 1 };
 const VALUE = 'v'.repeat(80);
 
-/** The beginning of some files cannot be read, and nothing of those that are `lost`. */
+/**
+ * Wraps a disk so that reads fail at the start of the files in `bad`, and anywhere in the files in
+ * `lost`.
+ */
 function withBadSectors(disk: Disk, bad: ReadonlySet<string>, lost: ReadonlySet<string>): Disk {
   const check = (name: string, offset: number) => {
     const cause = Object.assign(new Error('i/o error, read'), { code: 'EIO' });
@@ -64,7 +67,7 @@ class Sectors extends TestServer {
     return this.settle(openEngine({ ...host, disk, jobs }, OWNER, options));
   }
 
-  /** An engine with a table that has an unreadable sector, and the name of that table. */
+  /** Returns an engine with a table that has an unreadable sector, and the name of that table. */
   async withBadTable(): Promise<{ engine: Engine; name: string }> {
     const engine = await this.open({ ...TINY, blockCacheBytes: 0 });
     await this.write(engine, 0, 20);
@@ -86,7 +89,7 @@ class Sectors extends TestServer {
   }
 }
 
-test('compaction goes on without a table that has an unreadable sector', async () => {
+test('compaction continues without a table that has an unreadable sector', async () => {
   const server = new Sectors();
   const { engine, name } = await server.withBadTable();
   await server.write(engine, 20, 120);
@@ -99,13 +102,13 @@ test('compaction goes on without a table that has an unreadable sector', async (
   );
 });
 
-test('compaction gives up a value file but for the value in an unreadable sector', async () => {
+test('compaction relocates all values of a file except one in an unreadable sector', async () => {
   const server = new Sectors();
   const engine = await server.open({ ...TINY, largeValueBytes: 50 });
   await server.write(engine, 0, 20);
   const [name = ''] = server.namesOf('.kvvalues');
   server.bad.add(name);
-  // Every fifth value lives on, the first one of the file too.
+  // Every fifth value stays live, including the first value in the file.
   for (let n = 0; n < 60; n += 5) await server.write(engine, (n % 20) + 1, (n % 20) + 5);
   await server.world.runFor(20_000);
   const { backgroundFailures, damaged } = engine.stats();
@@ -113,7 +116,7 @@ test('compaction gives up a value file but for the value in an unreadable sector
   equal(damaged[0]?.file, name);
 });
 
-test('a read that meets an unreadable sector has the file checked', async () => {
+test('a read that hits an unreadable sector triggers a check of the file', async () => {
   const server = new Sectors();
   const { engine, name } = await server.withBadTable();
   const error: unknown = await server.settle(textAt(engine, 'k0', 0)).catch((reason) => reason);

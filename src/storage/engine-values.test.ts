@@ -1,5 +1,5 @@
-// Large values, seen from the interface of the engine. The tests with the model and with faults
-// cover them too.
+// Tests large values through the engine's interface. The model and fault-injection tests cover them
+// too.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -23,7 +23,7 @@ const TINY: EngineOptions = {
 
 const damaged = (error: unknown) => hasCode(error, 'CORRUPTION');
 
-/** A value that no other key or write has, and that does not compress. */
+/** Returns an incompressible value that is unique to the key and write. */
 function textOf(key: string, write = 0): string {
   return new SimRandom(`${key} ${write}`).bytes(LARGE).toString('latin1');
 }
@@ -76,7 +76,7 @@ async function filled(): Promise<Values> {
   return values;
 }
 
-test('large values are flushed once, beside their table, and read in every way', async () => {
+test('large values are flushed once to a value file, and readable by get and scan', async () => {
   const values = await filled();
   await values.settle(values.engine.write([put('small', 'x')]).durable);
   await values.rest();
@@ -91,7 +91,7 @@ test('large values are flushed once, beside their table, and read in every way',
   await values.expect(0);
 });
 
-test('a value of exactly the threshold is large, one byte less is not', async () => {
+test('a value at the threshold is large, and a value one byte shorter is not', async () => {
   for (const [length, files] of [
     [100, 1],
     [99, 0],
@@ -116,7 +116,7 @@ test('a scan reads no more large values than its limit allows', async () => {
   ok(page.next !== undefined);
 });
 
-test('what is overwritten or removed frees its file', async () => {
+test('overwriting or removing all values in a file deletes the file', async () => {
   const values = await filled();
   const before = values.valueFiles;
   await values.write(KEYS, 1);
@@ -133,7 +133,7 @@ test('what is overwritten or removed frees its file', async () => {
   equal(values.engine.stats().valueFileBytes, 0);
 });
 
-test('values move out of files of garbage, and a snapshot still sees the old', async () => {
+test('live values leave mostly-garbage files, and a snapshot still reads old values', async () => {
   const values = await filled();
   const snapshot = values.engine.snapshot();
   const before = values.valueFiles;
@@ -158,7 +158,7 @@ test('values move out of files of garbage, and a snapshot still sees the old', a
   await values.expect(0, KEYS.slice(9));
 });
 
-test('the space stays bounded, and so does what is written', async () => {
+test('space amplification and write amplification stay bounded', async () => {
   const values = new Values();
   await values.open();
   const keys = Array.from({ length: 100 }, (_, n) => `key ${n}`);
@@ -170,7 +170,7 @@ test('the space stays bounded, and so does what is written', async () => {
   ok(valueBytesMoved < 0.7 * 1_000 * LARGE, `${valueBytesMoved} bytes moved`);
 });
 
-test('every flipped bit of a value file is the right value or CORRUPTION', async () => {
+test('any flipped bit in a value file yields the right value or CORRUPTION', async () => {
   const values = new Values();
   await values.open({ ...TINY, largeValueBytes: 10 });
   const texts = { a: 'a large value', b: 'another one', c: 'small' };
@@ -198,7 +198,7 @@ test('every flipped bit of a value file is the right value or CORRUPTION', async
   }
 });
 
-test('one damaged value costs itself: the others move away from it', async () => {
+test('a corrupt value does not block relocation of the other values in its file', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
   // This offset is in the middle of the last value, that of key 9.
@@ -208,7 +208,7 @@ test('one damaged value costs itself: the others move away from it', async () =>
   const { valueBytesMoved, backgroundFailures } = values.engine.stats();
   ok(valueBytesMoved > LARGE && valueBytesMoved < 1.1 * LARGE, 'key 8');
   equal(backgroundFailures, 0);
-  await values.open(); // with nothing in memory
+  await values.open(); // reopen with empty caches
   for (const key of KEYS.slice(0, 8)) equal(await values.text(key), textOf(key, 1));
   equal(await values.text('key 8'), textOf('key 8'));
   await rejects(values.text('key 9'), damaged);
@@ -217,7 +217,7 @@ test('one damaged value costs itself: the others move away from it', async () =>
   ok(values.engine.stats().compactions <= 1, 'it is not tried again and again');
 });
 
-test('a scan ends before a damaged value, and the next page says why', async () => {
+test('a scan page ends before a corrupt value, and the next page reports it', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
   values.machine.directory.rot(file, Math.round(4.5 * LARGE));
@@ -230,7 +230,7 @@ test('a scan ends before a damaged value, and the next page says why', async () 
   await rejects(values.settle((async () => values.engine.scan(next, limits))()), damaged);
 });
 
-test('a scan of what is sound passes over a damaged value', async () => {
+test('a scan with isSoundOnly skips a corrupt value', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
   values.machine.directory.rot(file, Math.round(4.5 * LARGE));
@@ -243,7 +243,7 @@ test('a scan of what is sound passes over a damaged value', async () => {
   );
 });
 
-test('a lost value file is reported, and a new value takes the place of a lost one', async () => {
+test('a lost value file is reported, and new writes replace its lost values', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
   await values.remove(file);
@@ -259,7 +259,7 @@ test('a lost value file is reported, and a new value takes the place of a lost o
   equal(values.engine.stats().damaged.length, 0);
 });
 
-test('the doctor reads every large value', async () => {
+test('doctor verifies every large value', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
   const findings = async () => {

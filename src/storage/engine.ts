@@ -2,8 +2,8 @@
 // not interpret them: versions, siblings and tombstones are values like any other.
 //
 // A write is visible when write() returns and durable when its promise resolves. A reader that must
-// not see what a power cut could take back compares sequences with durableSequence(). Methods that
-// can answer from memory return the answer itself; otherwise they return a promise.
+// not see writes that a power cut could lose compares their sequences with durableSequence().
+// Methods return their result synchronously if it is in memory, and otherwise return a promise.
 
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace } from '../host/host.ts';
@@ -36,8 +36,8 @@ export interface DigestTable {
 export const CHANGES_SLOTS = 64;
 
 /**
- * `absent`: the key was removed, dropped or never written. `on-disk`: only get() can tell, which
- * may have to wait for the disk.
+ * The result of peek(). `absent`: the key was removed, dropped or never written. `on-disk`: the
+ * caller must use get(), which may have to wait for the disk.
  */
 export type Peeked = 'found' | 'absent' | 'on-disk';
 
@@ -45,7 +45,8 @@ export interface Written {
   /** Sequence of the write. All of its changes become durable together. */
   readonly sequence: number;
   /**
-   * Rejects with LOG_POISONED, DISK_FULL or CLOSED; the write may or may not survive a crash then.
+   * Resolves when the write is durable. Rejects with LOG_POISONED, DISK_FULL or CLOSED, in which
+   * case the write may or may not survive a crash.
    */
   readonly durable: Promise<void>;
 }
@@ -53,7 +54,7 @@ export interface Written {
 export interface SlotRange {
   readonly keyspace: KeyspaceNumber;
   readonly fromSlot: Slot;
-  /** Inclusive. */
+  /** The last slot of the range (inclusive). */
   readonly toSlot: Slot;
 }
 
@@ -66,8 +67,8 @@ export interface ScanLimits {
   readonly entriesMax: number;
   readonly bytesMax: number;
   /**
-   * Skips files that are known to be damaged instead of rejecting with CORRUPTION. Older entries
-   * that such a file had replaced or removed become visible again.
+   * Whether to skip files that are known to be corrupt instead of rejecting with CORRUPTION. Older
+   * entries that such a file had replaced or removed become visible again.
    */
   readonly isSoundOnly?: boolean;
 }
@@ -76,8 +77,8 @@ export interface Entry extends EngineKey, Stored {}
 
 export interface ScanPage {
   /**
-   * Ordered by slot, then by the bytes of the key. A page may be empty although more follow, where
-   * many keys were removed.
+   * The entries, ordered by slot and then by key bytes. Where many keys were removed, a page may be
+   * empty even though more pages follow.
    */
   readonly entries: readonly Entry[];
   /** Range of the next page; undefined at the end of the scan. */
@@ -85,85 +86,97 @@ export interface ScanPage {
 }
 
 /**
- * Both methods throw or reject with CORRUPTION where stored data cannot be read; they never report
- * such a key as missing.
+ * Read access to the engine or a snapshot. Both methods throw or reject with CORRUPTION if stored
+ * data cannot be read; they never report such a key as missing.
  */
 export interface Reader {
   get(at: EngineKey): Stored | undefined | Promise<Stored | undefined>;
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage>;
 }
 
-/** A consistent view for streaming and backup. It keeps memory and files until it is released. */
+/** A consistent view for streaming and backup. It pins memory and files until it is released. */
 export interface Snapshot extends Reader {
   release(): void;
 }
 
 export interface Engine extends Reader {
-  /** Is told of each change of write() and put(). The view is valid during the call. */
+  /** Called for each change made by write() or put(). The view is valid only during the call. */
   onChange: ((change: ChangeView) => void) | undefined;
   /**
-   * Looks a key up without copying. If the answer is `found`, then `found` tells where the value
-   * lies, until the next call of the engine. The bytes are the engine's: never change them.
+   * Looks up a key without copying. If the result is 'found', the `found` span points at the value
+   * until the next call to the engine. The engine owns those bytes, so callers must not modify
+   * them.
    */
   peek(key: KeySpan, found: StoredSpan): Peeked;
   /**
-   * Reads the table blocks that peek() needs for the key into the cache, but no large value.
-   * Undefined if there is nothing to wait for. Never rejects.
+   * Loads the table blocks that peek() needs for the key into the cache, but not a large value.
+   * Returns undefined if there is nothing to wait for. Never rejects.
    */
   load(at: EngineKey): Promise<unknown> | undefined;
   /**
-   * Writes one put or removal whose key and value lie in larger buffers; both are copied. `time` is
-   * that of write(). Returns the sequence of the write, or 0 if write() must take it: the engine is
-   * short of space, would delay or refuse writes, has to seal a memtable, or is not open. Nothing
-   * has changed then.
+   * Fast path for one put or removal whose key and value are spans of larger buffers; both are
+   * copied. `time` is as in write(). Returns the sequence of the write. Returns 0 and changes
+   * nothing if the caller must use write() instead, because the engine is low on space, would delay
+   * or reject writes, has to seal a memtable, or is not open.
    */
   put(change: ChangeView, time: number): number;
   /**
-   * `time` is a timestamp for newestTime(). Throws LOG_POISONED, DISK_FULL, OVERLOADED or CLOSED;
-   * then nothing has changed.
+   * Writes the changes atomically. `time` is a timestamp for newestTime(). Throws LOG_POISONED,
+   * DISK_FULL, OVERLOADED or CLOSED, in which case nothing has changed.
    */
   write(changes: readonly Change[], time?: number, use?: SpaceUse): Written;
   /**
-   * Removes all keys of the slots in these ranges, at a cost that does not depend on their number.
-   * Throws as write() does, except OVERLOADED. Because a drop frees space, it is accepted below the
-   * reserve too, and throws DISK_FULL only when the log itself has no space.
+   * Removes all keys in these slot ranges, at a cost that does not depend on the number of keys.
+   * Throws the same errors as write(), except OVERLOADED. Because a drop frees space, it is
+   * accepted even below the reserve, and throws DISK_FULL only when the log itself has no space.
    */
   drop(...ranges: readonly SlotRange[]): Written;
-  /** As drop(), for slots of which more will follow: unless space is low, theirs is freed later. */
+  /**
+   * Like drop(), for slots that are released in several waves. Their disk space is reclaimed later,
+   * unless space is low.
+   */
   giveUp(...ranges: readonly SlotRange[]): Written;
   /**
-   * Drops the range and writes the changes, in one piece: a crash leaves both or neither. Throws as
-   * write() does for the use `drop`; then nothing has changed.
+   * Atomically drops the range and writes the changes, so a crash leaves both or neither. Throws
+   * like write() with the SpaceUse `drop`, in which case nothing has changed.
    */
   replace(range: SlotRange, changes: readonly Change[]): Written;
-  /** Number of live keys in the slot: the sum of the `growth` of all its changes. */
+  /**
+   * Returns the number of live keys in the slot, which is the sum of the `growth` of all its
+   * changes.
+   */
   countOf(keyspace: KeyspaceNumber, slot: Slot): number;
   /**
-   * XOR of the digests of all changes, by slot; a drop resets its slots to 0. Undefined if the
-   * keyspace has none.
+   * Returns, for each slot, the XOR of the digests of all its changes; a drop resets its slots to
+   * 0. Returns undefined if the keyspace has no digests.
    */
   digests(keyspace: KeyspaceNumber): DigestTable | undefined;
   /**
-   * Slots that may have lost keys to damaged files. Dropping a slot takes it off this list; a
-   * damaged file is deleted when all of its slots have been dropped.
+   * Returns the slots that may have lost keys to corrupt files. Dropping a slot removes it from
+   * this set, and a corrupt file is deleted once all of its slots have been dropped.
    */
   damagedSlots(keyspace: KeyspaceNumber): ReadonlySet<Slot>;
-  /** The greatest `time` of any write since the directory was created; 0 if there is none. */
+  /**
+   * Returns the greatest `time` of any write since the directory was created, or 0 if there is
+   * none.
+   */
   newestTime(): number;
-  /** Sequence of the last write, durable or not. */
+  /** Returns the sequence of the last write, whether or not it is durable. */
   lastSequence(): number;
-  /** All writes up to this sequence survive a power cut. */
+  /** Returns the sequence up to which all writes survive a power cut. */
   durableSequence(): number;
   /** Resolves when durableSequence() has reached `sequence`; rejects as Written.durable does. */
   whenDurable(sequence: number): Promise<void>;
   snapshot(): Snapshot;
   /**
-   * Flushes and compactions strip values that have expired by `horizonMs()`, in milliseconds since
-   * 1970 (expiry-filter.ts). Until this is called, they strip nothing.
+   * Makes flushes and compactions strip values that have expired by `horizonMs()`, in milliseconds
+   * since 1970 (expiry-filter.ts). Until this method is called, they strip nothing.
    */
   setExpiryHorizon(horizonMs: () => number): void;
   readonly identity: Identity;
-  /** The budget of `--memory`, to which indexes outside the engine report their size too. */
+  /**
+   * The memory budget set by `--memory`. Indexes outside the engine also report their size to it.
+   */
   readonly memory: MemoryBudget;
   /**
    * Durably starts a new incarnation greater than `known`. A node calls it when a peer knows of a
@@ -172,7 +185,10 @@ export interface Engine extends Reader {
   renewIncarnation(known: number): Promise<Identity>;
   /** Durably records the topology that the node follows; see Identity.topology. */
   followTopology(topology: Buffer): Promise<void>;
-  /** The few facts that are looked at all the time; unlike stats(), this costs next to nothing. */
+  /**
+   * Returns the few status fields that are polled constantly. Unlike stats(), this call is almost
+   * free.
+   */
   condition(): EngineCondition;
   stats(): EngineStats;
   /** Makes all writes durable and records a clean shutdown. */
@@ -180,7 +196,7 @@ export interface Engine extends Reader {
 }
 
 export interface EngineCondition extends Pick<EngineStats, 'state' | 'disk'> {
-  /** Whether some file is known to be damaged, so that `stats().damaged` may list something. */
+  /** Whether any file is known to be corrupt, in which case `stats().damaged` may be non-empty. */
   readonly isDamaged: boolean;
   /** Size of all tables and value files. */
   readonly dataBytes: number;
@@ -189,53 +205,59 @@ export interface EngineCondition extends Pick<EngineStats, 'state' | 'disk'> {
 /**
  * The identity of a data directory, which belongs to one node of one cluster.
  *
- * The incarnation changes at every start. Peers may know dots of this node that its disk does not:
- * the write was lost or never synced, or the directory is an old copy. A version vector of the new
- * incarnation does not cover those dots.
+ * The incarnation changes at every start, because peers may know dots of this node that are missing
+ * from its disk: the write was lost or never synced, or the directory is an old copy. A version
+ * vector entry for the new incarnation does not cover those dots.
  */
 export interface Identity {
   readonly clusterId: ClusterId;
   readonly nodeId: NodeId;
   readonly incarnation: number;
-  /** The previous incarnation that this directory knows of; 0 if the directory is fresh. */
+  /** The previous incarnation recorded in this directory; 0 if the directory is new. */
   readonly incarnationBefore: number;
   /**
-   * The disk was too full to record this incarnation, so the next start may choose the same one.
-   * Until it is recorded, the node writes nothing and creates no dots.
+   * Whether the disk was too full to record this incarnation, so that the next start may choose the
+   * same number. Until the incarnation is recorded, the node writes nothing and creates no dots.
    */
   readonly isProvisional?: boolean;
-  /** The encoded topology that the node follows; undefined while that is the configured one. */
+  /**
+   * The encoded topology that the node follows; undefined while the node follows the configured
+   * topology.
+   */
   readonly topology?: Buffer | undefined;
 }
 
-/** Counters start at 0 when the engine is opened, unless stated otherwise. */
+/**
+ * Statistics of the storage engine. Counters start at 0 when the engine is opened, unless stated
+ * otherwise.
+ */
 export interface EngineStats {
   /**
-   * Entries of all memtables and tables, removals included. A key counts once for each memtable or
-   * table that has an entry for it.
+   * Number of entries in all memtables and tables, including removals. A key counts once for each
+   * memtable or table that has an entry for it.
    */
   readonly entries: number;
-  /** Memory of the memtables. */
+  /** Bytes of memory used by the memtables. */
   readonly memoryBytes: number;
   /** Allocated bytes of each part of the memory budget, and the size of the budget. */
   readonly memoryByPart: Readonly<Record<string, number>>;
   readonly memoryBudgetBytes: number;
   readonly memtableEntries: number;
-  /** Full memtables that wait for a flush or are being flushed. */
+  /** Number of full memtables that are waiting for a flush or being flushed. */
   readonly sealedMemtables: number;
   readonly logBytes: number;
   readonly logSegments: number;
   readonly logBytesWritten: number;
   readonly syncs: number;
   readonly batchesRecovered: number;
-  /** Bytes of an incomplete last batch that recovery cut off the log. */
+  /** Size of the incomplete last batch that recovery truncated from the log. */
   readonly bytesCut: number;
   /** Number of tables by level, from level 0. */
   readonly tablesPerLevel: readonly number[];
   readonly tableBytes: number;
   /** Estimated size of the tables without obsolete entries: the size of the largest level. */
   readonly liveBytes: number;
-  /** Memory of the filters and indexes of all tables. */
+  /** Bytes of memory used by the filters and indexes of all tables. */
   readonly tableMemoryBytes: number;
   readonly valueFiles: number;
   /** Size of all value files, and the part of it that tables refer to; the rest is garbage. */
@@ -243,7 +265,7 @@ export interface EngineStats {
   readonly valueLiveBytes: number;
   readonly flushes: number;
   readonly flushBytesWritten: number;
-  /** 0 or 1: compactions run one at a time. */
+  /** Number of running compactions: 0 or 1, because they run one at a time. */
   readonly compactionsRunning: number;
   readonly compactions: number;
   readonly compactionBytesRead: number;
@@ -252,32 +274,41 @@ export interface EngineStats {
   readonly valueBytesMoved: number;
   /** Bytes of expired values that flushes and compactions removed, before compression. */
   readonly expiredBytesStripped: number;
-  /** By how much compactions reduced the tables and the large values that these refer to. */
+  /**
+   * Bytes by which compactions reduced the size of the tables and of the large values that the
+   * tables refer to.
+   */
   readonly compactionBytesFreed: number;
   /** Estimated bytes of tables and large values that have expired or were replaced. */
   readonly deadBytes: number;
-  /** Failed attempts of flushes, compactions and scrubbing; each is retried. */
+  /** Number of failed flush, compaction and scrub attempts. Each failure is retried. */
   readonly backgroundFailures: number;
-  /** Writes whose confirmation was delayed, and writes that were refused with OVERLOADED. */
+  /** Number of writes whose acknowledgement was delayed, and of writes rejected with OVERLOADED. */
   readonly writesDelayed: number;
   readonly writesRefused: number;
   readonly blockCacheBytes: number;
   readonly blockCacheHits: number;
   readonly blockCacheMisses: number;
-  /** Filter lookups, and how many of them said "perhaps" for a key that the table did not have. */
+  /** Number of Bloom filter lookups, and how many of them were false positives. */
   readonly filterChecks: number;
   readonly filterFalsePositives: number;
-  /** Reads that failed with CORRUPTION, or because the disk could not read a sector. */
+  /** Number of reads that failed with CORRUPTION or because the disk could not read a sector. */
   readonly corruptReads: number;
   readonly scrub: ScrubStats;
   readonly damaged: readonly DamagedRange[];
-  /** Dropped ranges of slots whose old entries have not all been compacted away. */
+  /** Number of dropped slot ranges whose old entries have not all been compacted away. */
   readonly liveDrops: number;
-  /** `disk-full`: too little space is free, so that only deletes and drops may be accepted. */
+  /**
+   * The state of the engine. In `disk-full`, so little space is free that only deletes and drops
+   * may be accepted.
+   */
   readonly state: 'open' | 'disk-full' | 'poisoned' | 'closed';
-  /** Space of the file system of the data directory; undefined if it could not be determined. */
+  /**
+   * Disk space of the file system that holds the data directory; undefined if it could not be
+   * determined.
+   */
   readonly disk: DiskSpace | undefined;
-  /** The reserve: below this much free space, data writes are refused. */
+  /** Size of the disk reserve. Data writes are rejected when less space than this is free. */
   readonly diskReservedBytes: number;
 }
 
@@ -285,17 +316,17 @@ export interface EngineStats {
 export interface ScrubStats {
   readonly filesChecked: number;
   readonly bytesRead: number;
-  /** Complete passes over all files. */
+  /** Number of complete scrub passes over all files. */
   readonly passes: number;
   readonly damageFound: number;
   /**
-   * Start of the last complete pass, in milliseconds since 1970; 0 if none has ended yet. All data
-   * that was on the disk at that time has been checked since.
+   * Start time of the last complete scrub pass, in milliseconds since 1970; 0 if no pass has
+   * finished yet. All data that was on disk at that time has been checked since.
    */
   readonly checkedAsOfMs: number;
 }
 
-/** A range of slots that may have lost keys to a damaged file. Both ends are inclusive. */
+/** A range of slots that may have lost keys to a corrupt file. Both ends are inclusive. */
 export interface DamagedRange {
   /** `whole`: the file cannot be opened. `part`: its readable blocks are still served. */
   readonly extent: 'whole' | 'part';

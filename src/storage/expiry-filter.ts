@@ -1,19 +1,23 @@
-// Lets flushes and compactions remove the expired parts of values, although storage does not know
-// their format (the compaction filter of RocksDB). The owner of the engine supplies the filter to
-// the background jobs, and the time up to which it applies to the engine.
+// Lets flushes and compactions remove the expired parts of values even though the storage engine
+// does not know their format (like a compaction filter in RocksDB). The engine's owner passes the
+// filter to the background jobs and the expiry horizon to the engine.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
 import { NEVER, type TableEntry, VALUE } from './table-entry.ts';
 
 export { NEVER };
 
-/** Both methods are pure and accept any bytes. Times are milliseconds since 1970. */
+/**
+ * Finds and strips the expired parts of values. Both methods are pure and accept any bytes. Times
+ * are milliseconds since 1970.
+ */
 export interface ExpiryFilter {
-  /** The earliest time from which strip() shortens the value; NEVER if there is none. */
+  /** Returns the earliest horizon at which strip() would shorten the value, or NEVER. */
   expiryOf(keyspace: KeyspaceNumber, value: Buffer): number;
   /**
-   * The value without the parts that have expired by `horizonMs`. It replaces the value under the
-   * same sequence, so it must have the same effect on the count and the digest of its slot.
+   * Returns the value without the parts that have expired by `horizonMs`. The result replaces the
+   * value under the same sequence, so it must have the same effect on its slot's key count and
+   * digest.
    */
   strip(keyspace: KeyspaceNumber, value: Buffer, horizonMs: number): Buffer;
 }
@@ -31,7 +35,9 @@ export class ExpiryStripper {
     this.horizonMs = horizonMs;
   }
 
-  /** `entry` has a value, not a pointer. */
+  /**
+   * Returns the earliest expiry in `entry`, which must hold an inline value rather than a pointer.
+   */
   expiryOf({ key, value }: TableEntry): number {
     return this.filter.expiryOf(key[0] as KeyspaceNumber, value);
   }

@@ -1,13 +1,13 @@
-// The background job "flush": writes a sealed memtable to a table of level 0. It sorts the keys,
-// writes the entries in this order and makes the table durable. Large values go into a value file
-// beside it. Expired values are stripped. Entries whose slot was dropped since are left out; if
-// none is left, there is no table.
+// The background job "flush" writes a sealed memtable to a level-0 table. It sorts the keys, writes
+// the entries in key order and makes the table durable. Large values go into a separate value file.
+// Expired values are stripped, and entries whose slot has since been dropped are omitted. If no
+// entry remains, no table is created.
 //
 // The job reads the records in place: their memory is shared between threads, and a sealed memtable
 // does not change.
 //
-// A job that fails or is cancelled deletes its files. A file that cannot be deleted is in no
-// manifest, and recovery deletes it.
+// A job that fails or is cancelled deletes its files. If a file cannot be deleted, recovery deletes
+// it later because no manifest lists it.
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { Disk, DiskFile, JobPace } from '../host/host.ts';
@@ -28,7 +28,7 @@ export interface FlushJob {
   readonly valuesNumber: number;
   /** Values of this length or more go into the value file. */
   readonly largeValueBytes: number;
-  /** Entries that these drops hide are left out. */
+  /** The drops to apply. Entries that they hide are omitted from the table. */
   readonly drops: readonly Drop[];
   /** `drops` contains all drops up to this sequence. */
   readonly droppedUpTo: number;
@@ -40,13 +40,16 @@ export type FlushResult = FlushDone | { readonly kind: 'cancelled' };
 
 export interface FlushDone {
   readonly kind: 'done';
-  /** Empty if all entries were dropped. */
+  /** The new table, or an empty list if all entries were dropped. */
   readonly tables: readonly TableInfo[];
-  /** Bytes of expired values that the table lacks. */
+  /** Bytes of expired values that were stripped from the table. */
   readonly bytesStripped: number;
 }
 
-/** The table is durable when the promise resolves. Rejects with DISK_FULL or IO_ERROR. */
+/**
+ * Runs a flush job. The table is durable when the promise resolves. Rejects with DISK_FULL or
+ * IO_ERROR.
+ */
 export async function runFlush(
   disk: Disk,
   job: FlushJob,
@@ -93,7 +96,7 @@ async function writeTable(
   const arena = new RecordArena(image.memory, image.keysEnd);
   const sorted = new SortedKeys(arena);
   const hidden = NO_DROPS.with(drops);
-  // A table of level 0 is compacted soon: compressing it costs more than it saves.
+  // Level-0 tables are compacted soon, so compressing them costs more than it saves.
   const options = { compression: false, expectedEntries: sorted.count, expiry: stripper.filter };
   const writer = new TableWriter(file, number, options);
   let entries = 0;
@@ -144,14 +147,14 @@ export class SortedKeys {
   readonly #arena: RecordArena;
   /** Addresses of the keys grouped by slot; within a slot in the order of insertion. */
   readonly #keys: Int32Array;
-  /** Where the keys of each slot that has any end in `#keys`, in ascending order of slots. */
+  /** The end index in `#keys` of each non-empty slot, in ascending slot order. */
   readonly #ends: Int32Array;
 
   constructor(arena: RecordArena) {
     this.#arena = arena;
     const { buckets, places } = countedKeys(arena);
     let start = 0;
-    // The count of each slot becomes its start.
+    // Replace each slot's key count with its start index (prefix sum).
     this.#ends = places.map((place) => {
       const bucket = buckets[Math.floor(place / SLOT_COUNT)] as Int32Array;
       const count = bucket[place % SLOT_COUNT] as number;
@@ -173,7 +176,7 @@ export class SortedKeys {
     return this.#keys.length;
   }
 
-  /** Yields the sorted keys of each slot that has any, in ascending order of slots. */
+  /** Yields the sorted keys of each non-empty slot, in ascending slot order. */
   *slots(): Generator<Int32Array> {
     let from = 0;
     for (const end of this.#ends) {
@@ -187,8 +190,8 @@ export class SortedKeys {
 }
 
 /**
- * Counts the keys by keyspace and slot. `places` has keyspace × SLOT_COUNT + slot of each slot with
- * keys, in ascending order.
+ * Counts the keys by keyspace and slot. `places` lists keyspace × SLOT_COUNT + slot for each
+ * non-empty slot, in ascending order.
  */
 function countedKeys(arena: RecordArena) {
   const none = new Int32Array(0);

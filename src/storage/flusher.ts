@@ -9,8 +9,8 @@
 //   4 readers see the table instead of the memtable
 //   5 older log segments are deleted
 //
-// From the first attempt of step 3 on the manifest may name the table, so its file is never deleted
-// here: step 3 is repeated until it succeeds.
+// Once step 3 has been attempted, the manifest may list the table, so the flusher never deletes the
+// table's file. Instead it retries step 3 until it succeeds.
 
 import { hasCode, messageOf } from '../base/errors.ts';
 import type { Host } from '../host/host.ts';
@@ -24,11 +24,14 @@ import { restored, type TableInfo } from './table-entry.ts';
 import type { FlushedState, TableStore } from './tables/table-store.ts';
 import { bytesOfUses } from './values/value-pointer.ts';
 
-/** The commit log, as far as a flush needs it. */
+/** The subset of the commit log's interface that a flush needs. */
 export interface FlushedLog {
   readonly durableSequence: number;
   readonly lastSequence: number;
-  /** Rejects with LOG_POISONED, CLOSED, or with DISK_FULL while the log waits for space. */
+  /**
+   * Resolves when the log is durable up to `sequence`. Rejects with LOG_POISONED or CLOSED, or with
+   * DISK_FULL while the log waits for space.
+   */
   whenDurable(sequence: number): Promise<void>;
   firstSegmentAfter(sequence: number): number;
   dropBefore(number: number): Promise<void>;
@@ -41,11 +44,11 @@ export interface FlusherParts {
   readonly tables: TableStore;
   /** Values of this length or more go into a value file. */
   readonly largeValueBytes: number;
-  /** See Engine.setExpiryHorizon. */
+  /** Returns the time up to which expired values are stripped (see Engine.setExpiryHorizon). */
   readonly horizonMs: () => number;
-  /** See PacedOrder. */
+  /** Returns the minimum rate at which the flush job must run (see startPacedJob). */
   readonly leastPace: () => number;
-  /** Called in the same turn of the event loop in which a table replaces a memtable. */
+  /** Called in the same event-loop tick in which a table replaces a memtable. */
   readonly onFlushed: () => void;
 }
 
@@ -55,8 +58,8 @@ export class Flusher {
   readonly #parts: FlusherParts;
   readonly loop: BackgroundLoop;
   /**
-   * The table of the oldest sealed memtable, or none if all its entries were dropped; durable, but
-   * not installed yet.
+   * The table written for the oldest sealed memtable, which is durable but not yet installed. Empty
+   * if all entries were dropped.
    */
   #written: readonly TableInfo[] | undefined;
   #current: PacedJob | undefined;
@@ -77,12 +80,12 @@ export class Flusher {
     return this.#bytesWritten;
   }
 
-  /** Bytes of expired values that flushes have left out. */
+  /** Bytes of expired values that flushes have stripped. */
   get bytesStripped(): number {
     return this.#bytesStripped;
   }
 
-  /** Cancels the running flush and resolves when it has ended. */
+  /** Cancels the running flush and resolves when it has finished. */
   async stop(): Promise<void> {
     const stopped = this.loop.stop();
     this.#current?.cancel();
@@ -90,8 +93,8 @@ export class Flusher {
   }
 
   /**
-   * Flushes one memtable; resolves with false if none is sealed. Rejects with CLOSED or with an
-   * error that is worth another try.
+   * Flushes the oldest sealed memtable. Resolves with false if there is none. Rejects with CLOSED
+   * or a retryable error.
    */
   async flushOldest(): Promise<boolean> {
     const { log, memtables } = this.#parts;
@@ -101,8 +104,8 @@ export class Flusher {
     const flushedSequence = memtable.lastSequence;
     await this.#untilDurable(flushedSequence);
     this.#written ??= await this.#write(memtable);
-    // The log starts a new segment with the next batch. Once that is durable, the segments before
-    // it can be deleted.
+    // The log starts a new segment with the next batch. Once that batch is durable, the previous
+    // segments can be deleted.
     const settled = () => undefined;
     await log.whenDurable(log.lastSequence).then(settled, settled);
     const firstSegment = log.firstSegmentAfter(flushedSequence);
@@ -111,7 +114,10 @@ export class Flusher {
     return true;
   }
 
-  /** Rejects with LOG_POISONED or CLOSED. While the log has no space, it waits. */
+  /**
+   * Waits until the log is durable up to `sequence`, retrying while the disk is full. Rejects with
+   * LOG_POISONED or CLOSED.
+   */
   async #untilDurable(sequence: number): Promise<void> {
     for (;;) {
       this.loop.checkGoesOn();
@@ -145,7 +151,10 @@ export class Flusher {
     return [info];
   }
 
-  /** Rejects as runFlush() does, with JOB_FAILED when its thread died, or with CLOSED. */
+  /**
+   * Runs the flush job. Rejects like runFlush(), with JOB_FAILED if the job's thread died, or with
+   * CLOSED.
+   */
   async #run(order: FlushJob): Promise<readonly TableInfo[]> {
     const { host, leastPace } = this.#parts;
     this.#current = startPacedJob(host, { name: 'flush', order, leastPace });
@@ -179,8 +188,8 @@ export class Flusher {
         onFlushed();
       });
     } catch (error) {
-      // The disk returned other bytes than were written. The next attempt writes the table again
-      // under another number.
+      // The bytes read back differ from the bytes written. The next attempt rewrites the table
+      // under a new file number.
       if (hasCode(error, 'CORRUPTION')) this.#written = undefined;
       throw error;
     }
@@ -190,7 +199,7 @@ export class Flusher {
     try {
       await this.#parts.log.dropBefore(firstSegment);
     } catch (error) {
-      // The next flush tries again, and so does the next start.
+      // The next flush or the next startup retries the removal.
       this.#parts.host.log.warn('segment-not-removed', { why: messageOf(error) });
     }
   }

@@ -1,6 +1,6 @@
-// Mutates the data of every file format behind its checksums. Each parser must return a result or
-// throw one of its documented codes, within bounded memory. directory-fuzz.test.ts mutates whole
-// files, whose checksums are then wrong.
+// Fuzzes the parser of every file format with mutated data that passes the checksums. Each parser
+// must return a result or throw one of its documented error codes, within bounded memory.
+// directory-fuzz.test.ts mutates whole files, which invalidates their checksums.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -116,7 +116,7 @@ const PROPERTIES = {
   ...{ entries: 60, removals: 3, sequenceMin: 1, sequenceMax: 300, rawBytes: 4_000 },
   ...{ firstKey: Buffer.from('\0\0\x07a'), lastKey: Buffer.from('\0\0\x08z') },
   values: [5, 700].map((file) => ({ file, values: 3, bytes: 2 ** 30 })),
-  // Two points, of which the second expires.
+  // Two sample points; the second has an expiry.
   sample: Buffer.from('02' + '04000007618002' + '00' + '040000087a8002' + '7f' + 'a08d06', 'hex'),
 };
 const POINTER = { file: 700, offset: 2 ** 30, pieceBytes: 9_005, valueBytes: 20_000 };
@@ -245,11 +245,11 @@ const PARSERS: readonly Parser[] = [
 ];
 
 for (const { name, samples, codes, read } of PARSERS) {
-  test(`${name}: unmutated it is read`, () => {
+  test(`${name}: valid input is parsed`, () => {
     for (const sample of samples) read(sample);
   });
 
-  test(`${name}: mutated it is read or refused`, () => {
+  test(`${name}: mutated input is parsed or rejected`, () => {
     fc.assert(
       fc.property(mutants(samples), (bytes) => {
         answerOf(() => read(bytes), codes);

@@ -6,9 +6,9 @@
 //
 // Every later format keeps the checksum at the end. The file is replaced as a whole.
 //
-// The topology is here as soon as the members of the cluster are others than those configured at
-// first. Then the directory, and not the configuration, says which cluster the node belongs to.
-// Until then the file has format 3, which the release before reads too.
+// The file includes the topology once the cluster's membership differs from the initial
+// configuration. From then on the directory, not the configuration, determines which cluster the
+// node belongs to. Until then the file has format 3, which the previous release can also read.
 //
 // Why each start needs a new incarnation: a node sends a dot to its peers before its own disk has
 // synced the write, and a peer may acknowledge it although it never became durable here. If the
@@ -18,14 +18,14 @@
 // exception: the directory may be a copy from that time, and the original node may have written
 // since.
 //
-// An incarnation must never repeat either, and a wiped or restored directory does not know the
-// previous ones. Hence the incarnation is max(previous + 1, seconds since 2026), which repeats only
-// if the wall clock goes back behind an earlier start.
+// An incarnation must never repeat, but a wiped or restored directory has no record of previous
+// incarnations. The incarnation is therefore max(previous + 1, seconds since 2026), which repeats
+// only if the wall clock is set back to before an earlier start.
 //
-// The mark `clean` is durably cleared before the engine writes, so it is set only while nobody
-// changes the directory. The last write of the log is recorded with it, so that recovery notices if
-// the log has lost its end since. On a full disk a node still opens, to answer reads; its
-// incarnation is provisional until it is recorded (see OwnIdentity).
+// The `clean` flag is durably cleared before the engine writes, so it is set only while the
+// directory is not being modified. The last log sequence is recorded with the flag, so that
+// recovery can detect a log that has since lost its tail. On a full disk a node still opens to
+// serve reads, and its incarnation is provisional until it is recorded (see OwnIdentity).
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { crc32 } from '../base/checksum.ts';
@@ -39,25 +39,25 @@ import { readWhole, replaceWhole } from './whole-file.ts';
 export const IDENTITY_NAME = 'identity';
 const FORMAT = 3;
 const WITH_TOPOLOGY = 4;
-/** "KVID". */
+/** The ASCII bytes "KVID". */
 const MAGIC = 0x4b564944;
 
 export type Owner = Pick<Identity, 'clusterId' | 'nodeId'>;
 
-/** With the topology that the directory follows, if it follows one. */
+/** A directory's owner, together with the topology that the directory follows, if any. */
 export type TopologyOwner = Owner & Pick<Identity, 'topology'>;
 
 export interface StoredIdentity extends Omit<Identity, 'incarnationBefore'> {
   /**
-   * Last write of the log at a clean shutdown; undefined if the directory is in use or was not
-   * closed cleanly.
+   * Sequence of the last log write at a clean shutdown; undefined if the directory is in use or was
+   * not closed cleanly.
    */
   readonly closedAt: number | undefined;
 }
 
 /**
- * Resolves with undefined for a fresh directory. Rejects with CORRUPTION, NEWER_FORMAT or
- * OLDER_FORMAT.
+ * Reads the identity file. Resolves with undefined for a new directory. Rejects with CORRUPTION,
+ * NEWER_FORMAT or OLDER_FORMAT.
  */
 export async function readIdentity(disk: Disk): Promise<StoredIdentity | undefined> {
   const bytes = await readWhole(disk, IDENTITY_NAME);
@@ -65,14 +65,14 @@ export async function readIdentity(disk: Disk): Promise<StoredIdentity | undefin
 }
 
 /**
- * The identity is durable when the promise resolves. After a rejection the file may have the old
- * one.
+ * Replaces the identity file, which is durable when the promise resolves. After a rejection, the
+ * file may still hold the old identity.
  */
 export function writeIdentity(disk: Disk, identity: StoredIdentity): Promise<void> {
   return replaceWhole(disk, IDENTITY_NAME, encodeIdentity(identity));
 }
 
-/** Throws FOREIGN_DIRECTORY. */
+/** Throws FOREIGN_DIRECTORY if the directory belongs to another cluster or node. */
 export function checkOwner(stored: StoredIdentity, asked: Owner): void {
   if (stored.topology === undefined && stored.clusterId !== asked.clusterId) {
     throw foreignDirectory('cluster', stored.clusterId, asked.clusterId);
@@ -85,7 +85,10 @@ export function checkOwner(stored: StoredIdentity, asked: Owner): void {
 /** The identity of an open directory. */
 export type OpenIdentity = StoredIdentity & Identity;
 
-/** Durably starts a new incarnation. `previous` is the last known one, 0 if there is none. */
+/**
+ * Durably starts a new incarnation. `previous` is the last known incarnation, or 0 if there is
+ * none.
+ */
 export async function renewIdentity(
   host: Pick<Host, 'disk' | 'clock'>,
   owner: TopologyOwner,
@@ -135,7 +138,7 @@ export function encodeIdentity(identity: StoredIdentity): Buffer {
   return writer.copy();
 }
 
-/** Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
+/** Decodes the contents of an identity file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeIdentity(bytes: Buffer): StoredIdentity {
   const body = bytes.subarray(0, -4);
   if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) {
@@ -170,18 +173,19 @@ function decodeBody(reader: ByteReader, format: number): StoredIdentity {
 const RETRY_MS = 1_000;
 
 /**
- * The identity of an open engine: its current incarnation, the change to a later one, and the mark
- * of a clean shutdown.
+ * Manages the identity of an open engine: holds the current incarnation, renews it, and records a
+ * clean shutdown.
  *
- * If the disk was too full to record the incarnation of this start, it is provisional, and
- * recording is retried every second. Until it succeeds the node must create no dots and write
- * nothing, because the directory may still say that it was closed cleanly and where its log ends.
+ * If the disk was too full to record the incarnation at startup, the incarnation is provisional,
+ * and recording is retried every second. Until that succeeds, the node must not create dots or
+ * write anything, because the identity file may still record a clean shutdown and the end of the
+ * log.
  */
 export class OwnIdentity {
   readonly #host: Pick<Host, 'clock' | 'disk' | 'log'>;
   #current: OpenIdentity;
   #renewal: Promise<Identity> | undefined;
-  /** The file has one writer at a time, so that none takes back what another has recorded. */
+  /** Serializes writes to the identity file, so that no write undoes what another has recorded. */
   #lastWrite: Promise<unknown> = Promise.resolve();
   #retry: Timer | undefined;
   #isStopped = false;
@@ -226,7 +230,7 @@ export class OwnIdentity {
     return written;
   }
 
-  /** Waits for a running renewal. No other one starts. */
+  /** Waits for a running renewal and prevents further renewals. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#retry?.cancel();
@@ -234,8 +238,8 @@ export class OwnIdentity {
   }
 
   /**
-   * Records a clean shutdown; `closedAt` is the last write of the log. On a full disk it is
-   * skipped, and the next start has more to check.
+   * Records a clean shutdown; `closedAt` is the sequence of the last log write. This step is
+   * skipped on a full disk, in which case the next startup has more to check.
    */
   async recordCleanShutdown(closedAt: number): Promise<void> {
     if (this.isProvisional) return;
@@ -268,7 +272,8 @@ export class OwnIdentity {
     }
     const previous = Math.max(incarnation, known);
     this.#current = await renewIdentity(this.#host, this.#current, previous);
-    // Without a later one that others know, it was this node that wanted a new one.
+    // If no peer reported a later incarnation, this node requested the renewal itself, so it is not
+    // a warning.
     const level = known === 0 ? 'info' : 'warn';
     const fields = { incarnation: this.#current.incarnation, known };
     this.#host.log[level]('incarnation-renewed', fields);

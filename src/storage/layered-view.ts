@@ -1,7 +1,7 @@
-// What a reader sees: the memtables, newest first, and below them the tables. The engine has one
-// current view and replaces it when a memtable is sealed or flushed, or when tables are replaced. A
-// read uses the view with which it started, however long it waits. A snapshot is a view without the
-// active memtable.
+// A reader's view of the engine: the memtables, newest first, followed by the tables. The engine
+// has one current view and replaces it when a memtable is sealed or flushed, or when tables are
+// replaced. A read keeps the view that it started with, however long it waits. A snapshot is a view
+// without the active memtable.
 
 import { common, keyAt, spanOf, spanOfSlots } from './compaction/key-region.ts';
 import type { DropMap } from './drop-map.ts';
@@ -33,9 +33,14 @@ import {
 import type { LiveTable, TableSet } from './tables/table-set.ts';
 
 export interface Layers {
-  /** Newest first, all with the same seed. The first one may still accept writes. */
+  /**
+   * The unflushed memtables, newest first, all with the same hash seed. The first may still accept
+   * writes.
+   */
   readonly memtables: readonly Memtable[];
-  /** Older ones, newest first, whose entries are in the tables too. */
+  /**
+   * Flushed memtables that are still in memory, newest first. Their entries are also in the tables.
+   */
   readonly flushed?: readonly Memtable[];
   readonly tables: TableSet;
   readonly drops: DropMap;
@@ -45,7 +50,7 @@ const lookupKey = new KeySpan();
 
 export class LayeredView implements Reader {
   readonly #memtables: readonly Memtable[];
-  /** The same and the flushed ones. */
+  /** The unflushed memtables followed by the flushed memtables. */
   readonly #inMemory: readonly Memtable[];
   readonly tables: TableSet;
   readonly #drops: DropMap;
@@ -61,8 +66,8 @@ export class LayeredView implements Reader {
   }
 
   /**
-   * Keeps the memtables' memory and the tables' files until unpin(). Flushed memtables are read
-   * only before a lookup waits, so their memory may be reused.
+   * Retains the memtables' memory and the tables' files until unpin(). Flushed memtables are not
+   * pinned and their memory may be reused, because a lookup reads them only before it first waits.
    */
   pin(): void {
     for (const memtable of this.#memtables) memtable.hold();
@@ -106,7 +111,7 @@ export class LayeredView implements Reader {
       const found = this.#reading(() => this.tables.get(lookup));
       return found instanceof Promise ? found.catch(() => undefined) : undefined;
     } catch {
-      // Whatever cannot be read, get() finds it again and reports it.
+      // Ignore the error, because get() will hit it again and report it.
       return undefined;
     }
   }
@@ -133,7 +138,7 @@ export class LayeredView implements Reader {
       if (kind === 'on-disk' || kind === POINTER) return 'on-disk';
       return isShown(kind, found.sequence, after) ? 'found' : 'absent';
     } catch {
-      // Whatever cannot be read, get() finds it again and reports it.
+      // Ignore the error, because get() will hit it again and report it.
       return 'on-disk';
     }
   }
@@ -177,7 +182,8 @@ export class LayeredView implements Reader {
   }
 
   /**
-   * First place in the range where the table may have a visible entry; undefined if there is none.
+   * Returns the first slot index in the range at which the table may have a visible entry, or
+   * undefined if there is none.
    */
   #firstVisible({ info }: LiveTable, range: ScanRange): number | undefined {
     const span = common(spanOf(info), spanOfSlots(range));

@@ -1,4 +1,4 @@
-// The file `size-limit`, which keeps what CONFIG SET has changed of `maxmemory` and its policy:
+// The file `size-limit`, which persists changes that CONFIG SET made to `maxmemory` and its policy:
 //
 //   magic "KVSL" u32 · format u32 · content · crc32 u32 of everything before
 //
@@ -13,11 +13,14 @@ import { readWhole, replaceWhole } from './whole-file.ts';
 
 export const LIMIT_NAME = 'size-limit';
 const FORMAT = 1;
-/** "KVSL". */
+/** The ASCII bytes "KVSL". */
 const MAGIC = 0x4b56534c;
 const HEAD_BYTES = 8;
 
-/** Resolves with undefined if there is no file. Rejects with CORRUPTION or NEWER_FORMAT. */
+/**
+ * Reads the file's content. Resolves with undefined if the file does not exist. Rejects with
+ * CORRUPTION or NEWER_FORMAT.
+ */
 export async function readLimitFile(disk: Disk): Promise<Buffer | undefined> {
   const bytes = await readWhole(disk, LIMIT_NAME);
   if (bytes === undefined) return undefined;
@@ -31,7 +34,7 @@ export async function readLimitFile(disk: Disk): Promise<Buffer | undefined> {
   return body.subarray(HEAD_BYTES);
 }
 
-/** The content is durable when the promise resolves. */
+/** Replaces the file's content, which is durable when the promise resolves. */
 export function writeLimitFile(disk: Disk, content: Buffer): Promise<void> {
   const writer = new ByteWriter(64);
   writer.u32(MAGIC);

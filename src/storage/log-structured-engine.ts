@@ -50,7 +50,7 @@ import { bytesOfUses } from './values/value-pointer.ts';
 
 export type EngineHost = Pick<Host, 'disk' | 'clock' | 'log' | 'random' | 'jobs'>;
 
-/** The parts that openEngine() recovered from the directory. */
+/** The components that openEngine() recovered from the directory. */
 export interface RecoveredParts {
   readonly lock: DiskLock;
   readonly identity: OpenIdentity;
@@ -72,11 +72,14 @@ export interface EngineLimits extends CommitLogOptions {
 }
 
 /**
- * Twice the number that triggers a compaction. Every further table is one more that each read must
- * ask.
+ * Number of level-0 tables at which compaction is behind and runs unthrottled: twice the number
+ * that triggers a compaction. Each additional table is one more that every read must check.
  */
 const LEVEL0_TABLES_LATE = 8;
-/** The drops of this period are flushed together, and so are deletes while space is low. */
+/**
+ * Delay before a flush that frees space. Drops within this period share one flush, as do deletes
+ * while space is low.
+ */
 const FREEING_FLUSH_MS = 2_000;
 
 export class LogStructuredEngine implements Engine {
@@ -94,15 +97,16 @@ export class LogStructuredEngine implements Engine {
   readonly #identity: OwnIdentity;
   readonly #change = new ChangeView();
   /**
-   * Created once: if thousands of writes are refused, a new error for each costs more than a write.
+   * Errors for rejected writes. They are created once because, when thousands of writes are
+   * rejected, creating an error for each costs more than a write.
    */
   readonly #refusals: Readonly<Record<'diskFull' | 'overloaded', KvorumError>>;
   #view: LayeredView;
   #horizonMs = () => 0;
   #closing: Promise<void> | undefined;
-  /** Starts the flush of drops, and of deletes while space is low. */
+  /** The timer that starts the flush of drops, and of deletes while space is low. */
   #freeing: { readonly timer: Timer; readonly isLate: boolean } | undefined;
-  /** Delayed confirmation of the latest batch, shared by all of its writes. */
+  /** The delayed acknowledgement of the latest batch, shared by all of its writes. */
   #delay: { readonly durable: Promise<void>; readonly later: Promise<void> } | undefined;
   #counts = { writesDelayed: 0, writesRefused: 0, corruptReads: 0 };
 
@@ -217,7 +221,8 @@ export class LogStructuredEngine implements Engine {
   }
 
   giveUp(...ranges: readonly SlotRange[]): Written {
-    // Nodes give slots up at the same time. If they also flushed together, every quorum would wait.
+    // Stagger the flush by node id. Nodes release slots at the same time, and if they also flushed
+    // together, every quorum would wait.
     const spread = crc32(Buffer.from(this.identity.nodeId)) / 2 ** 32;
     const waitMs = this.#recovered.space.isLow ? 0 : this.#limits.givenUpWaitMs * (1 + spread);
     return this.#drop(ranges, waitMs);
@@ -358,7 +363,7 @@ export class LogStructuredEngine implements Engine {
     );
   }
 
-  /** The DISK_FULL error if there is too little space for this use. */
+  /** Returns a DISK_FULL error if there is too little space for this use, otherwise undefined. */
   #refusalOf(use: SpaceUse): KvorumError | undefined {
     const { space } = this.#recovered;
     if (this.#identity.isProvisional) return this.#refusals.diskFull;
@@ -367,7 +372,7 @@ export class LogStructuredEngine implements Engine {
     return use === 'data' && this.#isDiskFull ? this.#refusals.diskFull : undefined;
   }
 
-  /** Whether one change of data is taken without a delay and without sealing a memtable. */
+  /** Whether one data change can be accepted without a delay and without sealing a memtable. */
   #takesAtOnce(bytes: number): boolean {
     if (this.#log.state !== 'open' || this.#refusalOf('data') !== undefined) return false;
     if (!this.#memtables.hasRoomFor(bytes, 1)) return false;
@@ -381,8 +386,9 @@ export class LogStructuredEngine implements Engine {
   }
 
   /**
-   * Drops and deletes free space only once they are flushed and compacted, and alone they would
-   * take long to fill a memtable. `waitMs` puts the flush off, until one is asked for without it.
+   * Schedules a flush, because drops and deletes free space only once they are flushed and
+   * compacted, and on their own they would take a long time to fill a memtable. `waitMs` postpones
+   * the flush, unless a later call requests a flush without a wait.
    */
   #flushSoon(waitMs = 0): void {
     const isLate = waitMs > 0;
@@ -391,7 +397,7 @@ export class LogStructuredEngine implements Engine {
     const timer = this.#host.clock.after(FREEING_FLUSH_MS + waitMs, () => {
       this.#freeing = undefined;
       if (this.#closing !== undefined) return;
-      // What came after the memtable that is being flushed needs a flush of its own.
+      // Writes made after the memtable that is being flushed was sealed need a separate flush.
       if (this.#memtables.sealedCount > 0) this.#flushSoon();
       else if (this.#tables.drops.areSettled) this.#flushAll();
       else this.#seal();
@@ -400,8 +406,8 @@ export class LogStructuredEngine implements Engine {
   }
 
   /**
-   * Makes room for a write. Returns the delay of its confirmation in milliseconds, or throws to
-   * refuse it.
+   * Makes room for a write. Returns the delay of its acknowledgement in milliseconds, or throws to
+   * reject the write.
    */
   #admit(changes: readonly Change[], use: SpaceUse): number {
     const refusal = this.#log.state === 'open' ? this.#refusalOf(use) : undefined;
@@ -424,30 +430,36 @@ export class LogStructuredEngine implements Engine {
     this.#flusher.loop.poke();
   }
 
-  /** Seals the active memtable: after its flush, the present content of the log is not needed. */
+  /**
+   * Seals the active memtable, so that the log's current contents are obsolete once it is flushed.
+   */
   #flushAll(): void {
     if (!this.#memtables.active.isEmpty) this.#seal();
   }
 
-  /** Flushes all writes, and lets the current segment of the log go even if no write follows. */
+  /** Flushes all writes and releases the current log segment, even if no further write follows. */
   #freeLog(): void {
     if (this.#log.state !== 'open' || this.#identity.isProvisional) return;
-    // A flush that waits for further drops is not brought forward.
+    // Do not bring forward a flush that is waiting for further drops.
     if (this.#log.lastSequence === 0 || this.#freeing !== undefined) return;
     // Even an empty memtable is flushed, because only a flush removes segments.
     this.#memtables.active.noteDrop(this.#log.lastSequence);
     this.#seal();
-    // The log begins the next segment with its next batch.
+    // Append an empty batch, because the log starts the next segment only with its next batch.
     this.#log.append([], 0);
   }
 
-  /** A drop is settled when the writes before it are flushed. One flush settles many drops. */
+  /**
+   * Schedules a flush if drops are unsettled. A drop is settled once the writes before it are
+   * flushed, so one flush settles many drops.
+   */
   #flushDrops(waitMs = 0): void {
     if (!this.#tables.drops.areSettled) this.#flushSoon(waitMs);
   }
 
   /**
-   * Writes that become durable together are confirmed together, with one timer for the whole batch.
+   * Delays a write's acknowledgement. Writes that become durable together share one timer and are
+   * acknowledged together.
    */
   #delayed({ sequence, durable }: Written, delayMs: number): Written {
     this.#counts.writesDelayed += 1;
@@ -455,7 +467,8 @@ export class LogStructuredEngine implements Engine {
       const later = durable.then(
         () => new Promise<void>((resolve) => this.#host.clock.after(delayMs, resolve)),
       );
-      // A caller need not await the promise: its rejection must not end the process.
+      // Callers need not await the promise, so prevent an unhandled rejection from ending the
+      // process.
       later.catch((reason) => reason);
       this.#delay = { durable, later };
     }
@@ -616,7 +629,7 @@ function tableMemoryOf(set: TableSet): number {
 export const DELAY_MS_MAX = 20;
 
 export interface Backlog {
-  /** Full memtables, including the one being flushed. */
+  /** Number of full memtables, including the memtable that is being flushed. */
   readonly sealed: number;
   readonly sealedMax: number;
   /** Fill level of the active memtable, from 0 (empty) to 1 (full). */
@@ -632,17 +645,18 @@ const NONE: Pressure = { kind: 'none' };
 const REFUSE: Pressure = { kind: 'refuse' };
 
 /**
- * Backpressure: how writes are slowed down when flushing cannot keep up. A client that waits for
- * its confirmations is slowed to the speed of the disk well before the limit; writes of a client
- * that does not wait are refused at the limit.
+ * Computes the backpressure that slows writes down when flushing cannot keep up. A client that
+ * waits for acknowledgements is slowed to the speed of the disk well before the limit. Writes from
+ * a client that does not wait are rejected at the limit.
  *
- * The backlog is the memory of memtables that wait for the disk; the limit is `sealedMax` full
- * memtables beside the active one. With b the share of the limit in use, the delay is
+ * The backlog is the memory of the memtables that are waiting for the disk. The limit is
+ * `sealedMax` full memtables plus the active memtable. With b as the fraction of the limit in use,
+ * the delay is
  *
  *   0 while b <= 1/2, then DELAY_MS_MAX * (2b - 1)²
  *
- * It starts gently, because one memtable in flush is the normal state of a busy node, and grows to
- * a delay at which 64 connections write 3,200 keys a second.
+ * The delay starts small, because flushing one memtable is the normal state of a busy node. At the
+ * maximum delay, 64 connections write 3,200 keys per second.
  */
 export function pressureOf({ sealed, sealedMax, activeFill }: Backlog): Pressure {
   if (sealed === 0) return NONE;

@@ -1,16 +1,20 @@
-// The memory budget of a node (`--memory`). Every part whose size grows with the data reports its
-// usage here, and the block cache gets what is left:
+// The memory budget of a node (`--memory`). Every component whose size grows with the data reports
+// its usage here, and the block cache gets the remainder:
 //
 //   ┌──────────── memtables ────────────┬ tables ┬ other indexes ┬──── block cache ────┐
 //   └───────────────────────────────────┴────────┴───────────────┴──◄ shrinks ─────────┘
 //
-// The budget refuses nothing: each part bounds itself. Only the filters and indexes of tables
-// cannot, so the budget warns when they leave no cache.
+// The budget never rejects an allocation, because each component limits its own size. Only the
+// filters and indexes of tables cannot, so the budget logs a warning when they leave no room for
+// the cache.
 
 import type { Log } from '../host/host.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
 
-/** Four such indexes leave a twelfth of the budget for the filters of tables and for the cache. */
+/**
+ * Fraction of the budget that each index outside the engine may use. Four such indexes leave a
+ * twelfth of the budget for table filters and the block cache.
+ */
 const INDEX_SHARE = 1 / 16;
 
 export class MemoryBudget {
@@ -30,14 +34,16 @@ export class MemoryBudget {
     return Math.floor(this.totalBytes * INDEX_SHARE);
   }
 
-  /** Records how much memory `part` has allocated. The name is a label of a metric. */
+  /**
+   * Records how much memory the component `part` has allocated. Its name is used as a metric label.
+   */
   setUsage(part: string, bytes: number): void {
     this.#usedBytes += bytes - (this.#usage.get(part) ?? 0);
     this.#usage.set(part, bytes);
     this.#cache.limitTo(this.totalBytes - this.#usedBytes);
   }
 
-  /** Logs a warning the first time that the parts take more than the budget. */
+  /** Logs a warning the first time that the components exceed the budget. */
   warnIfExceeded(log: Log): void {
     if (this.#hasWarned || this.#usedBytes <= this.totalBytes) return;
     this.#hasWarned = true;
@@ -47,7 +53,7 @@ export class MemoryBudget {
     });
   }
 
-  /** Bytes by part, including the block cache. */
+  /** Returns the allocated bytes of each component, including the block cache. */
   usage(): Record<string, number> {
     return { ...Object.fromEntries(this.#usage), 'block-cache': this.#cache.allocatedBytes };
   }

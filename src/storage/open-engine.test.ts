@@ -18,14 +18,14 @@ function whoOf({ identity }: Engine) {
   return { clusterId, nodeId, incarnation };
 }
 
-test('a fresh directory takes the seconds since 2026 as its incarnation', async () => {
+test('a new directory uses the seconds since 2026 as its incarnation', async () => {
   const server = new TestServer();
   await server.world.runFor(HOUR_MS);
   const engine = await server.restart();
   deepEqual(whoOf(engine), { ...OWNER, incarnation: 3600 });
 });
 
-test('every start makes a new actor, after an orderly stop too', async () => {
+test('every start creates a new actor, even after a clean shutdown', async () => {
   const server = new TestServer();
   await server.world.runFor(HOUR_MS);
   const first = await server.restart();
@@ -47,7 +47,7 @@ test('a wiped directory does not repeat an incarnation', async () => {
   ok(second.identity.incarnation > first.identity.incarnation);
 });
 
-test('renewing is durable, and shared by those who ask at once', async () => {
+test('a renewal is durable and shared by concurrent callers', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const before = engine.identity.incarnation;
@@ -61,7 +61,7 @@ test('renewing is durable, and shared by those who ask at once', async () => {
   equal(again.identity.incarnation, before + 2);
 });
 
-test('a directory of another cluster or node is refused, and both are named', async () => {
+test('a directory of another cluster or node is rejected with both ids in the error', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const { incarnation } = engine.identity;
@@ -76,7 +76,7 @@ test('a directory of another cluster or node is refused, and both are named', as
   deepEqual(whoOf(await server.restart()), { ...OWNER, incarnation: incarnation + 1 });
 });
 
-test('a directory in use is refused, and free again after a close or a refusal', async () => {
+test('a directory in use is rejected, and unlocked after a close or a failed open', async () => {
   const server = new TestServer();
   const host = server.machine.boot();
   const engine = await server.settle(openEngine(host, OWNER));
@@ -88,11 +88,13 @@ test('a directory in use is refused, and free again after a close or a refusal',
   await server.settle(openEngine(host, OWNER));
 });
 
-/** What a client of the engine knows when the power is cut. */
+/** A client's view of the engine at the time of a power cut. */
 class Trace {
   readonly acknowledged: number[] = [];
   readonly incarnations: number[] = [];
-  /** The values of write n, each under a key of its own. */
+  /**
+   * The numbers of the writes that were started. Each write stores its values under its own keys.
+   */
   readonly written: number[] = [];
 
   /**
@@ -143,7 +145,7 @@ async function checkAfterCrash(server: TestServer, trace: Trace, where: string):
   equal(again.stats().entries, whole.length * 2 + 1, where);
 }
 
-test('a power cut at any event of a life loses nothing that was acknowledged', async () => {
+test('a power cut at any event of a run loses no acknowledged write', async () => {
   let cuts = 0;
   const seeds = seedsFrom(1, 3);
   for (const seed of seeds) {
@@ -162,7 +164,7 @@ test('a power cut at any event of a life loses nothing that was acknowledged', a
   ok(cuts > 33 * seeds.length, `${cuts} cuts`);
 });
 
-test('on a disk without a free byte it opens for reads, and notes its new life later', async () => {
+test('on a full disk the engine opens for reads and records its incarnation later', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   await server.fill(engine, ['a', 'b']);
@@ -192,7 +194,9 @@ test('on a disk without a free byte it opens for reads, and notes its new life l
 
 /** With these options all writes of this file stay in memory. */
 const LARGE: EngineOptions = { segmentBytesMax: 1_000, batchBytesTarget: 200 };
-/** Up to three sealed memtables of about five writes each, and the active one. */
+/**
+ * Options with up to three sealed memtables of about five writes each, plus the active memtable.
+ */
 const SMALL: EngineOptions = { ...LARGE, memtableBytesMax: 600, sealedMax: 3, verifies: 'all' };
 const WRITES = 120;
 const KEYS = 50;
@@ -217,7 +221,7 @@ function isRemoved(n: number): boolean {
   return n % 7 === 3;
 }
 
-/** A killed node whose log fills about 20 memtables. */
+/** Returns a crashed server whose log would fill about 20 memtables. */
 async function longLog(): Promise<TestServer> {
   const server = new TestServer();
   await writeAll(server, await server.restart(LARGE));
@@ -253,12 +257,12 @@ test('a log longer than memory is replayed into tables', async () => {
   await checkAll(server, await server.restart(SMALL));
 });
 
-test('a log that fits makes no table', async () => {
+test('replaying a log that fits in memory creates no table', async () => {
   const server = await longLog();
   equal((await server.restart(LARGE)).stats().tablesPerLevel.length, 0);
 });
 
-test('a power cut at any event of such a start loses nothing', async () => {
+test('a power cut at any event while a long log is replayed loses nothing', async () => {
   let cuts = 0;
   let isDone = false;
   for (let events = 1; !isDone; events += 17) {
@@ -274,7 +278,7 @@ test('a power cut at any event of such a start loses nothing', async () => {
   ok(cuts > 20, `${cuts} cuts`);
 });
 
-test('rot behind what became tables is refused each time, and nothing else is lost', async () => {
+test('corruption late in a long log fails every start, and no other data is lost', async () => {
   const server = await longLog();
   const name = segmentName(12);
   const sound = server.bytesOf(name);
@@ -291,7 +295,7 @@ test('rot behind what became tables is refused each time, and nothing else is lo
   await checkAll(server, await server.restart(SMALL));
 });
 
-test('a disk without space for the tables is refused, until it has some', async () => {
+test('startup fails until the disk has space for the tables from log replay', async () => {
   const server = await longLog();
   const { directory } = server.machine;
   directory.setCapacity(directory.usedBytes() + 300);

@@ -1,7 +1,7 @@
-// Opens a data directory: locks it, checks its identity, opens its tables, replays the part of the
-// log that is in no table, and only then records durably that the directory is in use. Until this
-// last step the directory still says how its last user shut down, so a failed start does not change
-// the outcome of the next one.
+// Opens a data directory: locks it, checks its identity, opens its tables, replays the log entries
+// that are not yet in tables, and only then durably records that the directory is in use. Until
+// that last step the directory still records how the previous run shut down, so a failed start does
+// not affect the next start.
 
 import type { Host } from '../host/host.ts';
 import { CLUSTER_NAME } from './cluster-file.ts';
@@ -37,7 +37,7 @@ import { newNameOf } from './whole-file.ts';
 
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './cluster-file.ts';
 export { readIdentity, writeIdentity } from './identity-file.ts';
-/** For those who must know whose directory it is, or where its nodes are, before they open it. */
+/** Exported for callers that need a directory's owner or topology before they open it. */
 export { readLimitFile, writeLimitFile } from './limit-file.ts';
 
 const MIB = 1024 * 1024;
@@ -53,51 +53,64 @@ const DEFAULTS = {
   largeValueBytes: 16 * 1024,
 };
 
-/** Share of `memoryBytes`; the rest is for the block cache. */
+/** Fraction of `memoryBytes` that memtables may use. The rest is for the block cache. */
 const MEMTABLES_SHARE = 2 / 3;
 
 export interface EngineOptions {
-  /** Size at which a log segment is closed and a new one started; 64 MiB. */
+  /** Size at which a log segment is closed and a new segment is started. Defaults to 64 MiB. */
   readonly segmentBytesMax?: number;
-  /** Most bytes that one sync makes durable, unless a single write is larger; 1 MiB. */
+  /**
+   * Maximum number of bytes that one sync makes durable, unless a single write is larger. Defaults
+   * to 1 MiB.
+   */
   readonly batchBytesTarget?: number;
   /**
-   * Memory for memtables and for the block cache; 384 MiB. Two thirds are for memtables, the active
-   * one and those that wait for a flush: larger memtables make fewer tables and less compaction.
-   * Usually only one waits, so half of these two thirds is a reserve for bursts.
+   * Memory for memtables and the block cache. Defaults to 384 MiB. Two thirds go to the active and
+   * sealed memtables, because larger memtables mean fewer tables and less compaction. Usually only
+   * one memtable awaits a flush, so half of the memtable memory is a reserve for bursts.
    */
   readonly memoryBytes?: number;
   /** Size at which a memtable is flushed; derived from `memoryBytes` by default. */
   readonly memtableBytesMax?: number;
   /**
-   * Writes are refused when this many full memtables wait for a flush and the active one is full
-   * too; 3.
+   * Maximum number of full memtables that may await a flush. At this limit, writes are rejected
+   * once the active memtable is also full. Defaults to 3.
    */
   readonly sealedMax?: number;
   /** Size of the block cache; derived from `memoryBytes` by default. */
   readonly blockCacheBytes?: number;
-  /** Approximate size of the tables that compaction writes; 64 MiB. */
+  /** Approximate size of the tables that compaction writes. Defaults to 64 MiB. */
   readonly tableBytesTarget?: number;
-  /** Values of this length or more are stored in value files instead of tables; 16 KiB. */
+  /**
+   * Values of this length or more are stored in value files instead of tables. Defaults to 16 KiB.
+   */
   readonly largeValueBytes?: number;
   /**
-   * How many of its output files a compaction reads again before its inputs are deleted; a sample.
+   * Which output files a compaction reads back before its inputs are deleted. Defaults to a sample.
    */
   readonly verifies?: CompactorOptions['verifies'];
-  /** Free space below which data writes are refused; 5 % of the disk, at most 2 GiB. */
+  /**
+   * Free space below which data writes are rejected. Defaults to 5 % of the disk, at most 2 GiB.
+   */
   readonly reserve?: DiskReserve;
-  /** Time in which scrubbing reads and checks all files once, in milliseconds; 7 days. */
+  /**
+   * Period in which scrubbing reads and checks every file once, in milliseconds. Defaults to 7
+   * days.
+   */
   readonly scrubPeriodMs?: number;
-  /** The flush that frees given-up slots waits for more of them, once to twice so long; 30 s. */
+  /**
+   * Minimum time for which the flush that frees released slots waits for further slots to be
+   * released. The actual wait is up to twice as long. Defaults to 30 s.
+   */
   readonly givenUpWaitMs?: number;
 }
 
 /**
- * Opens the data directory for `owner`; a fresh directory becomes the owner's. Rejects with
- * DIRECTORY_LOCKED, FOREIGN_DIRECTORY, NEWER_FORMAT, OLDER_FORMAT, CORRUPTION, DISK_FULL or
- * IO_ERROR. After a rejection the directory is unlocked and unchanged, with one exception: when the
- * log did not fit into memory, some of it may have been written to tables. The manifest names them,
- * and the log still holds their writes.
+ * Opens the data directory for `owner`, and claims it if it is new. Rejects with DIRECTORY_LOCKED,
+ * FOREIGN_DIRECTORY, NEWER_FORMAT, OLDER_FORMAT, CORRUPTION, DISK_FULL or IO_ERROR. After a
+ * rejection the directory is unlocked and unchanged, with one exception: if the log did not fit
+ * into memory, part of it may have been flushed to tables. The manifest lists those tables, and the
+ * log still holds their writes.
  */
 export async function openEngine(
   host: EngineHost,
@@ -109,7 +122,8 @@ export async function openEngine(
   try {
     const before = await readIdentity(host.disk);
     if (before !== undefined) checkOwner(before, owner);
-    // Written before the first log segment: a directory with a log always has an identity.
+    // Write the identity before the first log segment, so that a directory with a log always has an
+    // identity.
     const claimed = before === undefined ? await claimDirectory(host, owner) : undefined;
     await space.start();
     const limits = limitsOf(options, space.stats.disk?.totalBytes);
@@ -161,7 +175,10 @@ async function replayLog(
   }
 }
 
-/** `diskBytes` is the size of the disk; undefined if unknown. */
+/**
+ * Derives the engine's limits from the options. `diskBytes` is the size of the disk, or undefined
+ * if unknown.
+ */
 function limitsOf(options: EngineOptions, diskBytes = Number.POSITIVE_INFINITY) {
   const { memoryBytes, sealedMax } = { ...DEFAULTS, ...options };
   const onDisk = sizeLimitsOn(diskBytes);
@@ -209,8 +226,8 @@ export function isEngineFile(name: string): boolean {
 const WHOLE_FILES = [IDENTITY_NAME, MANIFEST_NAME, SCRUB_NAME];
 
 /**
- * Durably starts a new incarnation, which also clears the mark of a clean shutdown. On a full disk
- * the incarnation is provisional.
+ * Durably starts a new incarnation, which also clears the clean-shutdown flag. On a full disk the
+ * incarnation is provisional.
  */
 function nextIncarnation(
   host: Pick<Host, 'disk' | 'clock'>,
@@ -221,18 +238,19 @@ function nextIncarnation(
 
 export interface ReplayOverflowParts
   extends Omit<FlusherParts, 'log' | 'onFlushed' | 'leastPace' | 'horizonMs'> {
-  /** First segment that the manifest needs. */
+  /** The first log segment that the manifest still needs. */
   readonly firstSegment: number;
 }
 
 /**
- * Flushes memtables while the log is replayed, so that a log of any length can be replayed within
- * the engine's memory. A log may be larger than the memtables when the node ran with more memory
- * before, or when a full disk prevented flushes. One memtable is flushed while the next ones fill.
+ * Flushes memtables during log replay, so that a log of any length can be replayed within the
+ * engine's memory. A log can be larger than the memtables if the node previously ran with more
+ * memory, or if a full disk prevented flushes. One memtable is flushed while the following
+ * memtables fill.
  *
- * Only writes that are durable in the log go into tables, and the log is not shortened before it
- * has been read to its end. So a start that fails on a damaged log fails the same way the next
- * time, and a start that was killed continues where it was.
+ * Only writes that are durable in the log go into tables, and the log is not truncated before it
+ * has been read to the end. A start that fails on a corrupt log therefore fails the same way next
+ * time, and a start that was killed resumes where it stopped.
  */
 export class ReplayOverflow {
   readonly #parts: ReplayOverflowParts;
@@ -270,7 +288,7 @@ export class ReplayOverflow {
     this.#flush = undefined;
   }
 
-  /** Cancels the running flush and waits for its end. */
+  /** Cancels the running flush and waits for it to finish. */
   async stop(): Promise<void> {
     await Promise.allSettled([this.#flusher.stop(), this.#flush]);
   }
@@ -290,7 +308,10 @@ export class ReplayOverflow {
   }
 }
 
-/** The log during replay: durable as far as it has been replayed, and never shortened. */
+/**
+ * Stands in for the commit log during replay. It is durable as far as it has been replayed, and is
+ * never truncated.
+ */
 class ReplayedLog implements FlushedLog {
   durableSequence = 0;
   readonly #firstSegment: number;
@@ -313,8 +334,8 @@ class ReplayedLog implements FlushedLog {
 }
 
 /**
- * The background jobs of the storage engine: by the name of the job, the URL of a module that
- * exports `runJob`. The composition root passes them to the thread that runs background jobs.
+ * Maps the name of each background job of the storage engine to the URL of a module that exports
+ * `runJob`. The composition root passes this map to the thread that runs background jobs.
  */
 export const STORAGE_JOBS: Readonly<Record<string, string>> = {
   flush: new URL('./flush-job.ts', import.meta.url).href,

@@ -1,15 +1,15 @@
-// Merges one page of a scan from all memtables and tables that overlap its range. Of the entries of
-// one key, the page has the one with the highest sequence, unless this is a removal or was dropped.
-// Memory holds no more than the page and one entry, block or memtable page of each source.
+// Merges one page of a scan from all memtables and tables that overlap its range. For each key, the
+// page contains the entry with the highest sequence, unless that entry is a removal or was dropped.
+// Memory use is limited to the page plus one entry, block or memtable page per source.
 //
-// The merge runs synchronously as long as all sources answer from memory, and continues
-// asynchronously when one must read the disk. Where data is damaged, the page ends before the
-// damaged place, and only a page that would be empty rejects. So a scan returns everything
-// readable, in order, up to the first damaged place.
+// The merge runs synchronously as long as all sources can be read from memory, and continues
+// asynchronously when a source must read the disk. If data is corrupt, the page ends before the
+// corruption, and the merge rejects only if the page would be empty. A scan therefore returns all
+// readable entries, in order, up to the first corruption.
 //
-// The sources are the memtables, and one or more tables of a level. Each reads at most a page or a
-// few blocks ahead. For a large value the page first has a pointer; LargeValueReads then reads the
-// value.
+// Each source is a memtable, or one or more tables of a level, and reads at most a page or a few
+// blocks ahead. For a large value the page initially holds a pointer, which LargeValueReads then
+// resolves.
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { DropMap } from './drop-map.ts';
@@ -36,7 +36,7 @@ export interface PageOrder {
   readonly drops: DropMap;
 }
 
-/** Entries may be missing from this key on, because a table cannot be opened. */
+/** The key from which entries may be missing because a table cannot be opened. */
 export interface Gap {
   readonly firstKey: TableKey;
   readonly error: Error;
@@ -44,8 +44,8 @@ export interface Gap {
 
 const NUL = Buffer.alloc(1);
 /**
- * A page ends after this many hidden keys, which take a few milliseconds, so that other requests
- * get their turn.
+ * Maximum number of hidden keys that one page skips. Skipping this many takes a few milliseconds,
+ * after which the page ends so that other requests can run.
  */
 const HIDDEN_MAX = 4096;
 
@@ -58,7 +58,7 @@ export function boundsOf({ keyspace, fromSlot, toSlot, after }: ScanRange): KeyB
   return { from: after === undefined ? from : Buffer.concat([from, NUL]), to };
 }
 
-/** The part of `range` after this entry. */
+/** Returns the part of the range that follows the given key. */
 export function rangeAfter({ keyspace, toSlot }: ScanRange, { slot, key }: EngineKey): ScanRange {
   return { keyspace, fromSlot: slot, toSlot, after: key };
 }
@@ -69,7 +69,7 @@ export class PageMerge {
   readonly #drops: DropMap;
   readonly #to: TableKey;
   readonly #sources: readonly EntrySource[];
-  /** The next entry of each source, by the index of `#sources`. */
+  /** The next entry of each source, indexed like `#sources`. */
   readonly #heads: (TableEntry | undefined)[];
   readonly #gap: Gap | undefined;
   readonly #largeValues: LargeValueReads;
@@ -80,7 +80,7 @@ export class PageMerge {
   /** Sources from this index on have not delivered their first entry yet. */
   #primed = 0;
 
-  /** `gaps` are those that overlap the range. */
+  /** `gaps` must contain only gaps that overlap the range. */
   constructor(
     { range, limits, drops }: PageOrder,
     sources: readonly EntrySource[],
@@ -143,8 +143,8 @@ export class PageMerge {
   }
 
   /**
-   * Index of the source with the smallest key; among equal keys, of the newest entry. -1 if all
-   * sources are at their end.
+   * Returns the index of the source with the smallest key, preferring the newest entry among equal
+   * keys. Returns -1 if all sources are exhausted.
    */
   #smallest(): number {
     let best = -1;
@@ -161,8 +161,8 @@ export class PageMerge {
   }
 
   /**
-   * Advances every source whose next entry is `key`. Returns a promise if one of them reads the
-   * disk.
+   * Advances every source whose next entry has the key `key`. Returns a promise if a source has to
+   * read the disk.
    */
   #pass(key: TableKey): Promise<unknown> | undefined {
     let waiting: Promise<unknown>[] | undefined;
@@ -190,7 +190,10 @@ export class PageMerge {
     this.#heads[index] = entry;
   }
 
-  /** Returns false if the page is full; the entry then belongs to the next page. */
+  /**
+   * Adds the entry to the page. Returns false if the page is full, in which case the entry belongs
+   * to the next page.
+   */
   #add({ key, kind, value, sequence }: TableEntry): boolean {
     const { entriesMax, bytesMax } = this.#limits;
     const pointer = kind === POINTER ? decodePointer(value) : undefined;
@@ -220,7 +223,7 @@ export interface EntrySource {
   next(): TableEntry | undefined | Promise<TableEntry | undefined>;
 }
 
-/** `from` is inclusive, `to` is not. */
+/** A range of table keys. `from` is inclusive and `to` is exclusive. */
 export interface KeyBounds {
   readonly from: TableKey;
   readonly to: TableKey;
@@ -250,7 +253,7 @@ export class MemtableSource implements EntrySource {
   }
 }
 
-/** The entries of one table, or of several that do not overlap, in the order of their keys. */
+/** Yields the entries of one table, or of several non-overlapping tables, in key order. */
 export class TableSource implements EntrySource {
   readonly #tables: readonly Table[];
   readonly #bounds: KeyBounds;
@@ -300,8 +303,8 @@ export class LargeValueReads {
   readonly #waiting: { readonly place: number; readonly pointer: ValuePointer }[] = [];
 
   /**
-   * `range` is the range of the page. With `isSoundOnly`, entries with unreadable values are left
-   * out.
+   * `range` is the range of the page. With `isSoundOnly`, entries with unreadable values are
+   * omitted.
    */
   constructor(files: ValueFiles, range: ScanRange, isSoundOnly: boolean) {
     this.#files = files;
@@ -310,15 +313,16 @@ export class LargeValueReads {
   }
 
   /**
-   * Notes that the entry at index `place` of the page needs its value. Call with ascending `place`.
+   * Records that the page entry at index `place` needs its value read. Calls must be in ascending
+   * index order.
    */
   add(place: number, pointer: ValuePointer): void {
     this.#waiting.push({ place, pointer });
   }
 
   /**
-   * Returns the page with its values, cut before the first value that cannot be read. Rejects with
-   * CORRUPTION or IO_ERROR if that is the first entry.
+   * Returns the page with its values, truncated before the first unreadable value. Rejects with
+   * CORRUPTION or IO_ERROR if that value belongs to the first entry.
    */
   fill(page: ScanPage): ScanPage | Promise<ScanPage> {
     return this.#waiting.length === 0 ? page : this.#fill(page);

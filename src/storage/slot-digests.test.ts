@@ -26,7 +26,7 @@ const changes = fc.array(
   fc.tuple(fc.constantFrom(0, 7), fc.constantFrom(0, 1, 16_383), word, word),
 );
 
-test('digests are the same in whatever order changes came, and from their bytes', () => {
+test('digests are independent of the order of changes, and survive a round trip', () => {
   const check = fc.property(changes, fc.infiniteStream(fc.nat()), (changes, dice) => {
     const folded = (order: typeof changes) => {
       const digests = new SlotDigests();
@@ -50,7 +50,7 @@ test('digests are the same in whatever order changes came, and from their bytes'
   fc.assert(check, { numRuns: 200 });
 });
 
-test('what is folded in twice is gone, and a cleared slot has none', () => {
+test('folding in a digest twice cancels it, and clearing a slot resets its digest', () => {
   const digests = new SlotDigests();
   const { keyspace, slot } = place(3, 5);
   const of = () => at(digests, keyspace, slot);
@@ -65,7 +65,7 @@ test('what is folded in twice is gone, and a cleared slot has none', () => {
   equal(bytesOf(new SlotDigests()).length, 1);
 });
 
-test('who remembers the numbers of changes sees which slots have another digest', () => {
+test('the change counters show which slots have a new digest', () => {
   const digests = new SlotDigests();
   const { keyspace, slot } = place(3, 130);
   const known = () => Float64Array.from(digests.of(keyspace)?.changes ?? []);
@@ -85,7 +85,7 @@ test('who remembers the numbers of changes sees which slots have another digest'
   equal(changedSince(second).includes(2), true);
 });
 
-test('bytes that no digests have are refused with BAD_BYTES', () => {
+test('invalid digest encodings are rejected with BAD_BYTES', () => {
   const bad = (error: unknown) => hasCode(error, 'BAD_BYTES');
   const digest = [0, 0, 0, 0, 0, 0, 0, 1];
   const rows = [

@@ -21,7 +21,7 @@ const keyspaces = fc.constantFrom(0, 1, 255);
 const slots = fc.oneof(fc.constantFrom(0, 1, 16_383), fc.nat(16_383));
 const growths = fc.constantFrom<Growth>(-1, 0, 1, 1, 1);
 
-test('counts are sums, and a sealed summary brings back what it held', () => {
+test('counts are sums of growth, and a sealed summary restores them', () => {
   const steps = fc.array(fc.tuple(keyspaces, slots, growths), { maxLength: 300 });
   const property = fc.property(steps, (steps) => {
     const summary = new Summary();
@@ -49,7 +49,7 @@ test('counts are sums, and a sealed summary brings back what it held', () => {
   fc.assert(property, { numRuns: 200 });
 });
 
-test('16,384 slots of up to 127 keys each take 32 KiB, and none takes two bytes', () => {
+test('16,384 slots of up to 127 keys take 32 KiB, and empty counts take one byte', () => {
   const counts = new SlotCounts();
   equal(bytesOf(counts).length, 1);
   for (let slot = 0; slot < 16_384; slot++) {
@@ -58,7 +58,7 @@ test('16,384 slots of up to 127 keys each take 32 KiB, and none takes two bytes'
   equal(bytesOf(counts).length, 1 + 1 + 3 + 2 * 16_384);
 });
 
-test('bytes that no counts have are refused with BAD_BYTES', () => {
+test('invalid count encodings are rejected with BAD_BYTES', () => {
   const bad = (error: unknown) => hasCode(error, 'BAD_BYTES');
   const rows = [
     [],

@@ -1,9 +1,10 @@
-// What the engine knows about all writes without reading them: live keys and a digest for each
-// slot, and the newest timestamp. So the time of a start does not depend on the amount of data.
+// A summary of all writes that the engine can load without reading them: the live key count and
+// digest of each slot, and the newest timestamp. Startup time therefore does not depend on the
+// amount of data.
 //
-// Each change updates the summary. Sealing a memtable encodes it, and the manifest that names the
-// memtable's table contains these bytes. Recovery loads it and applies the rest of the log, so the
-// summary is exact after a crash too.
+// Each change updates the summary. Sealing a memtable encodes the summary, and the manifest that
+// lists the memtable's table contains that encoding. Recovery loads it and applies the rest of the
+// log, so the summary is exact even after a crash.
 //
 // More facts about slots can be kept the same way if a change can update them in constant time.
 
@@ -13,11 +14,11 @@ import { CHANGES_SLOTS, type DigestTable, type SlotRange } from './engine.ts';
 import type { EngineKey, Growth } from './engine-key.ts';
 import type { ChangeView } from './memtable/change-view.ts';
 
-/** A summary as it was at one moment. */
+/** An immutable, encoded snapshot of a summary. */
 export interface SealedSummary {
   readonly bytes: Buffer;
   readonly liveKeys: number;
-  /** Those that were ever written to, even if all their keys are gone. */
+  /** The keyspaces that were ever written to, even if all their keys have been removed. */
   readonly keyspaces: readonly number[];
 }
 
@@ -60,12 +61,12 @@ export class Summary {
     return { bytes: writer.copy(), liveKeys: counts.total(), keyspaces: counts.keyspaces() };
   }
 
-  /** A summary that goes on from the sealed one. */
+  /** Returns a mutable summary that continues from a sealed summary. */
   static from({ bytes }: SealedSummary): Summary {
     return Summary.readFrom(new ByteReader(bytes));
   }
 
-  /** Throws BAD_BYTES. */
+  /** Decodes a summary. Throws BAD_BYTES if the input is malformed. */
   static readFrom(reader: ByteReader): Summary {
     const newestTime = reader.varint();
     const counts = SlotCounts.readFrom(reader);
@@ -76,11 +77,12 @@ export class Summary {
 const COUNT_MAX = 2 ** 31 - 1;
 
 /**
- * Number of live keys in each slot: the sum of the `growth` of all changes. It counts what was
- * written, not what can still be read, so a damaged table does not change it. Each count is encoded
- * as a varint.
+ * Number of live keys in each slot: the sum of the `growth` of all changes. The counts reflect what
+ * was written, not what is still readable, so a corrupt table does not change them. Each count is
+ * encoded as a varint.
  *
- * A keyspace takes 64 KiB of memory, and at most 48 KiB encoded while no slot has 16,384 keys.
+ * The counts of one keyspace take 64 KiB of memory, and at most 48 KiB encoded as long as every
+ * slot has fewer than 16,384 keys.
  */
 export class SlotCounts {
   readonly #table: SlotTable;
@@ -120,7 +122,7 @@ export class SlotCounts {
     this.#table.writeTo(writer, writeCount);
   }
 
-  /** Throws BAD_BYTES. */
+  /** Decodes the counts. Throws BAD_BYTES if the input is malformed. */
   static readFrom(reader: ByteReader): SlotCounts {
     let total = 0;
     const table = SlotTable.readFrom(reader, 1, (_, counts, at) => {
@@ -147,7 +149,7 @@ function readCount(reader: ByteReader, counts: Int32Array, at: number): void {
  * two replicas of a slot are equal if their digests are. Like the counts, digests cover what was
  * written, not what can still be read. Each is encoded as a u64.
  *
- * A keyspace takes 128 KiB of memory, and at most 144 KiB encoded.
+ * The digests of one keyspace take 128 KiB of memory, and at most 144 KiB encoded.
  *
  * Source: "Tictac" trees of Riak (github.com/martinsumner/leveled, docs/TICTAC.md): a tree of XORed
  * hashes of key and version, updated without reading the other keys.
@@ -155,8 +157,8 @@ function readCount(reader: ByteReader, counts: Int32Array, at: number): void {
 export class SlotDigests {
   readonly #table: SlotTable;
   /**
-   * Change counters by keyspace (see DigestTable). They are not stored: they start anew with the
-   * process.
+   * The change counters of each keyspace (see DigestTable). They are not persisted, so they reset
+   * when the process restarts.
    */
   readonly #changes: (Float64Array | undefined)[] = [];
 
@@ -191,7 +193,7 @@ export class SlotDigests {
     this.#table.writeTo(writer, writeDigest);
   }
 
-  /** Throws BAD_BYTES. */
+  /** Decodes the digests. Throws BAD_BYTES if the input is malformed. */
   static readFrom(reader: ByteReader): SlotDigests {
     return new SlotDigests(SlotTable.readFrom(reader, 2, readDigest));
   }
@@ -213,7 +215,7 @@ function readDigest(reader: ByteReader, words: Int32Array, at: number): void {
 }
 
 export type WriteWords = (writer: ByteWriter, words: Int32Array, at: number) => void;
-/** Throws BAD_BYTES, also if all words are 0. */
+/** Reads the words of one slot. Throws BAD_BYTES if they are malformed or all 0. */
 export type ReadWords = (reader: ByteReader, words: Int32Array, at: number) => void;
 
 /**
@@ -227,14 +229,14 @@ export type ReadWords = (reader: ByteReader, words: Int32Array, at: number) => v
  */
 export class SlotTable {
   readonly #wordsPerSlot: number;
-  /** By keyspace. The words of slot s begin at s × `#wordsPerSlot`. */
+  /** The words of each keyspace. The words of slot s begin at s × `#wordsPerSlot`. */
   readonly #words: (Int32Array | undefined)[] = [];
 
   constructor(wordsPerSlot: number) {
     this.#wordsPerSlot = wordsPerSlot;
   }
 
-  /** Undefined if nothing was ever written to the keyspace. */
+  /** Returns the words of the keyspace, or undefined if it was never written to. */
   words(keyspace: number): Int32Array | undefined {
     return this.#words[keyspace];
   }
@@ -248,7 +250,7 @@ export class SlotTable {
     this.#words[keyspace]?.fill(0, width * fromSlot, width * (toSlot + 1));
   }
 
-  /** Those that were ever written to, in ascending order. */
+  /** Returns the keyspaces that were ever written to, in ascending order. */
   keyspaces(): number[] {
     return [...this.#words.keys()].filter((keyspace) => this.#words[keyspace] !== undefined);
   }
@@ -262,7 +264,7 @@ export class SlotTable {
     }
   }
 
-  /** Throws BAD_BYTES. */
+  /** Decodes a slot table. Throws BAD_BYTES if the input is malformed. */
   static readFrom(reader: ByteReader, wordsPerSlot: number, readWords: ReadWords): SlotTable {
     const table = new SlotTable(wordsPerSlot);
     for (let left = reader.varint(); left > 0; left--) {
@@ -293,10 +295,13 @@ export class SlotTable {
   }
 }
 
-/** Most tables are nearly empty, and a comparison passes over zeros much faster than a loop. */
+/**
+ * A block of zeros for skipping empty regions. Most slot tables are nearly empty, and
+ * Buffer.compare() skips zeros much faster than a loop.
+ */
 const EMPTY_STRETCH = Buffer.alloc(2048);
 
-/** Slots of which some word is not 0, in ascending order. */
+/** Returns the slots that have a non-zero word, in ascending order. */
 function usedSlots(words: Int32Array, wordsPerSlot: number): number[] {
   const bytes = Buffer.from(words.buffer);
   const slots: number[] = [];

@@ -13,7 +13,7 @@ import {
 } from './space-watch.ts';
 import { EVERYTHING, OWNER, put, scanAll, TestServer, textAt } from './test-engine.ts';
 
-/** More than a compaction needs in these tests. */
+/** Size of the disk reserve, which is more than a compaction needs in these tests. */
 const RESERVED = 80_000;
 
 const OPTIONS: EngineOptions = {
@@ -28,7 +28,7 @@ function isLow(error: unknown): error is KvorumError {
   return hasCode(error, 'DISK_FULL') && error.message.includes('are free on this node');
 }
 
-/** A value that does not compress. */
+/** Returns an incompressible value. */
 function textOf(n: number): string {
   const words = Array.from({ length: 30 }, (_, place) => crc32(Buffer.from(`${n} ${place}`)));
   return words.map((word) => word.toString(36)).join('');
@@ -39,7 +39,7 @@ function slotOf(n: number): number {
 }
 
 /**
- * Writes until a write is refused. Returns the number of accepted writes, which are all durable.
+ * Writes until a write is rejected. Returns the number of accepted writes, which are all durable.
  */
 async function fill(server: TestServer, engine: Engine, from: number): Promise<number> {
   for (let taken = from; ; taken++) {
@@ -53,14 +53,14 @@ async function fill(server: TestServer, engine: Engine, from: number): Promise<n
   }
 }
 
-test('below the reserve writes are refused, all else goes on, and they come back', async () => {
+test('below the reserve only writes are rejected, and they resume when space is free', async () => {
   const server = new TestServer();
   const engine = await server.restart(OPTIONS);
   const { directory } = server.machine;
   directory.setCapacity(3 * RESERVED);
   const taken = await fill(server, engine, 0);
   equal(engine.stats().state, 'disk-full');
-  // The node has refused the write, not the disk.
+  // The node rejected the write before the disk did.
   equal(engine.stats().backgroundFailures, 0);
   ok(directory.freeBytes() > RESERVED / 2, `${directory.freeBytes()} bytes are left`);
 
@@ -85,7 +85,7 @@ test('below the reserve writes are refused, all else goes on, and they come back
   equal((await server.settle(scanAll(again))).length, more);
 });
 
-test('a drop is taken below the reserve, and frees what it hides', async () => {
+test('a drop is accepted below the reserve and frees the space of its slots', async () => {
   const server = new TestServer();
   const engine = await server.restart(OPTIONS);
   server.machine.directory.setCapacity(3 * RESERVED);
@@ -97,7 +97,7 @@ test('a drop is taken below the reserve, and frees what it hides', async () => {
   equal((await server.settle(scanAll(engine))).length, taken);
 });
 
-test('what frees space is taken down to half of the reserve, and brings writes back', async () => {
+test('deletes are accepted down to half of the reserve, and let writes resume', async () => {
   const server = new TestServer();
   const engine = await server.restart(OPTIONS);
   const { directory } = server.machine;
@@ -107,7 +107,7 @@ test('what frees space is taken down to half of the reserve, and brings writes b
     const change = { ...put(`k${n}`, '', slotOf(n)), kind: 'removal', growth: -1 } as const;
     return server.settle(engine.write([change], 0, 'upkeep').durable);
   };
-  // Too few deletes to make a normal compaction due.
+  // These deletes are too few to trigger a normal compaction.
   for (let n = 0; n < taken; n += 7) await remove(n);
   await server.world.runUntil(() => engine.stats().state === 'open', 30_000);
   equal((await server.settle(scanAll(engine))).length, taken - Math.ceil(taken / 7));
@@ -123,7 +123,7 @@ test('what frees space is taken down to half of the reserve, and brings writes b
   match(refused.fix, /takes deletes again when 49 KB are free/);
 });
 
-test('the refusal says how much is free, what is kept and what to do', async () => {
+test('the error reports the free space, the reserve and what to do', async () => {
   const server = new TestServer();
   server.machine.directory.setCapacity(10_000);
   const engine = await server.restart(OPTIONS);
@@ -141,7 +141,7 @@ test('the refusal says how much is free, what is kept and what to do', async () 
   equal(diskReservedBytes, RESERVED);
 });
 
-test('a disk that cannot say how full it is takes writes', async () => {
+test('writes are accepted if the free space cannot be determined', async () => {
   const server = new TestServer();
   const host = server.machine.boot();
   let failures = 0;
@@ -164,7 +164,7 @@ test('a disk that cannot say how full it is takes writes', async () => {
 
 const GIB = 1024 ** 3;
 
-test('the reserve is 5 % of a small disk, 2 GiB of a large one, or what was asked for', () => {
+test('the reserve is 5 % of a small disk, 2 GiB of a large disk, or as configured', () => {
   const cases: readonly (readonly [number, DiskReserve | undefined, number])[] = [
     [20 * GIB, undefined, GIB],
     [40 * GIB, undefined, 2 * GIB],
@@ -176,7 +176,7 @@ test('the reserve is 5 % of a small disk, 2 GiB of a large one, or what was aske
   for (const [total, reserve, expected] of cases) equal(reservedBytes(total, reserve), expected);
 });
 
-test('writes stop below the reserve, and come back only a quarter above it', () => {
+test('writes stop below the reserve and resume only at 25 % above it', () => {
   const steps = [200, 101, 100, 99, 100, 110, 124, 125, 110, 100, 99, 0, 125];
   const lows = '...xxxx.' + '..xx.';
   let isLow = false;
@@ -187,7 +187,7 @@ test('writes stop below the reserve, and come back only a quarter above it', () 
   equal(resumesAtBytes(100), 125);
 });
 
-test('on a small disk a flush of three nodes and a step of compaction fit into the reserve', () => {
+test("a small disk's reserve fits the flushes of three nodes and one compaction step", () => {
   for (const gib of [0.1, 0.4, 1, 10, 39]) {
     const limits = sizeLimitsOn(gib * GIB);
     const reserved = reservedBytes(gib * GIB, undefined);

@@ -1,8 +1,9 @@
-// Checks the free space of the disk every second, and more often when it is nearly low. So a node
-// stops accepting writes while it can still flush, compact and answer reads, instead of when the
-// disk refuses. When space is free again, the next check notices and writes resume.
+// Checks the free disk space every second, and more often when it approaches the reserve. A node
+// therefore stops accepting writes while it can still flush, compact and serve reads, instead of
+// when the disk is completely full. Writes resume at the first check after space has been freed.
 //
-// A failed check changes nothing: the disk may be fine, and its own errors tell if it is not.
+// A failed check changes nothing, because the disk may be healthy; if it is not, its I/O errors
+// will show that.
 
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { sizeText } from '../base/size-text.ts';
@@ -10,21 +11,21 @@ import type { DiskSpace, Host, Timer } from '../host/host.ts';
 import type { SpaceUse } from './engine-key.ts';
 
 /**
- * At 500 MB/s of log, flushes and compactions together, one interval takes a quarter of the largest
- * reserve.
+ * Interval between free-space checks. At a combined 500 MB/s of log writes, flushes and
+ * compactions, one interval uses up a quarter of the largest reserve.
  */
 const CHECK_MS = 1_000;
 /**
- * Interval while free space is below NEARLY_LOW_FACTOR times the reserve. A small disk has a small
- * reserve, but its clients write as fast as others.
+ * Interval between checks while free space is below NEARLY_LOW_FACTOR times the reserve. It is
+ * shorter because a small disk has a small reserve but can be written just as fast.
  */
 const CHECK_NEARLY_LOW_MS = 100;
 const NEARLY_LOW_FACTOR = 4;
 
 export interface SpaceStats {
-  /** Undefined if it could not be determined. */
+  /** Free and total disk space; undefined if it could not be determined. */
   readonly disk: DiskSpace | undefined;
-  /** The reserve: below this much free space, data writes are refused. */
+  /** Size of the reserve. Data writes are rejected when less space than this is free. */
   readonly reservedBytes: number;
   readonly isLow: boolean;
 }
@@ -34,8 +35,8 @@ export class SpaceWatch {
   readonly #reserve: DiskReserve | undefined;
   #space: DiskSpace | undefined;
   /**
-   * One error for each use, with the numbers of the last check; shared by all writes that are
-   * refused before the next check.
+   * One cached error per SpaceUse, with the numbers from the last check. All writes that are
+   * rejected before the next check share it.
    */
   #refusals: Partial<Record<SpaceUse, KvorumError>> = {};
   #isLow = false;
@@ -69,7 +70,7 @@ export class SpaceWatch {
     return (this.#freeBytes - this.#reservedBytes / 4) / 2;
   }
 
-  /** Whether this much space may be used for an optimization that is not necessary. */
+  /** Whether `bytes` of disk space can be spared for an optional optimization. */
   hasRoomFor(bytes: number): boolean {
     return this.#freeBytes - bytes >= resumesAtBytes(this.#reservedBytes);
   }
@@ -78,7 +79,7 @@ export class SpaceWatch {
     return { disk: this.#space, reservedBytes: this.#reservedBytes, isLow: this.#isLow };
   }
 
-  /** Checks now, and then regularly. Resolves after the first check. */
+  /** Checks the free space immediately and then periodically. Resolves after the first check. */
   async start(): Promise<void> {
     await this.#check();
     if (this.#isStopped) return;
@@ -92,7 +93,7 @@ export class SpaceWatch {
     this.#timer?.cancel();
   }
 
-  /** The DISK_FULL error for a write that refuses() rejects. */
+  /** Returns the DISK_FULL error for a write that refuses() rejects. */
   refusal(use: SpaceUse): KvorumError {
     const space = this.#space ?? { freeBytes: 0, totalBytes: 0 };
     const refusal = use === 'data' ? diskLow : diskExhausted;
@@ -135,59 +136,65 @@ export class SpaceWatch {
 
 export type DiskReserve =
   | { readonly kind: 'bytes'; readonly bytes: number }
-  /** Share of the whole disk, from 0 to 1. */
+  /** The reserve as a fraction of the whole disk, from 0 to 1. */
   | { readonly kind: 'share'; readonly share: number };
 
-/** Sizes of the files that are written before others can be deleted. */
+/** Size limits for the files that must be written before other files can be deleted. */
 export interface SizeLimits {
   readonly segmentBytesMax: number;
   readonly memtableBytesMax: number;
   readonly tableBytesTarget: number;
 }
 
-/** Minimum of each limit: smaller files cost more than they save, even on the smallest disk. */
+/**
+ * Lower bound of each size limit, because smaller files cost more than they save even on the
+ * smallest disk.
+ */
 const PIECE_BYTES_MIN = 64 * 1024;
 const SHARE = 0.05;
 const BYTES_MAX = 2 * 1024 ** 3;
 const RETURN_FACTOR = 1.25;
 
 /**
- * The reserve: how much of the disk a node leaves free. By default 5 % of the disk, at most 2 GiB.
+ * Returns the size of the reserve, the disk space that a node leaves free. The default is 5 % of
+ * the disk, at most 2 GiB.
  *
- * It holds what must still be written when clients may not write: the memtables that wait for a
- * flush (192 MiB by default), the next log segment (64 MiB), and one compaction, which writes its
- * outputs before its inputs can be deleted (usually 500 MiB, at most 2 GiB). That does not grow
- * with the disk. On a small disk the reserve is a share, so that most of the disk can be used.
+ * The reserve holds what must still be written after client writes have stopped: the memtables that
+ * await a flush (192 MiB by default), the next log segment (64 MiB), and one compaction, which
+ * writes its outputs before its inputs can be deleted (usually 500 MiB, at most 2 GiB). That amount
+ * does not grow with the disk. On a small disk the reserve is a fraction of the size, so that most
+ * of the disk remains usable.
  *
  *   free ────────────────────────────────────────────────────────►
  *        │ nothing │ deletes only │ deletes, writes │ everything
  *        │         │              │ as before       │
  *             reserve / 2      reserve         reserve + 1/4
  *
- * In the range "writes as before" a node that accepts writes continues to do so, and one that
- * refuses them continues to refuse: otherwise it would switch with every flush. The first half of
- * the reserve is for deletes and the writes that they cause (SpaceUse): they use space before they
- * free any.
+ * The range "writes as before" provides hysteresis: a node that accepts writes keeps accepting
+ * them, and a node that rejects writes keeps rejecting them. Otherwise the state would flip with
+ * every flush. The first half of the reserve is for deletes and the writes that they cause
+ * (SpaceUse), which use space before they free any.
  */
 export function reservedBytes(totalBytes: number, reserve: DiskReserve | undefined): number {
   if (reserve === undefined) return Math.min(BYTES_MAX, totalBytes * SHARE);
   return reserve.kind === 'bytes' ? reserve.bytes : totalBytes * reserve.share;
 }
 
-/** Free space at which a node that refuses writes accepts them again. */
+/** Returns the free space at which a node that rejects writes accepts them again. */
 export function resumesAtBytes(reserved: number): number {
   return reserved * RETURN_FACTOR;
 }
 
-/** The part of the reserve that deletes may not use. */
+/** Returns the part of the reserve that even deletes may not use. */
 export function upkeepReservedBytes(reserved: number): number {
   return reserved / 2;
 }
 
 /**
- * The reserve must have room for a flush and a step of compaction, several times if nodes share a
- * disk. So on a small disk segments, memtables and tables are small: 1/8, 1/16 and 1/32 of the
- * default reserve. From 40 GB on these limits exceed the default sizes and have no effect.
+ * Returns the file size limits for a disk of this size. The reserve must have room for a flush and
+ * a compaction step, several times over if nodes share a disk. On a small disk, segments, memtables
+ * and tables are therefore limited to 1/8, 1/16 and 1/32 of the default reserve. From 40 GB on,
+ * these limits exceed the default sizes and have no effect.
  */
 export function sizeLimitsOn(totalBytes: number): SizeLimits {
   const reserved = totalBytes * SHARE;
@@ -203,7 +210,10 @@ export function isSpaceLow(freeBytes: number, reserved: number, wasLow: boolean)
   return freeBytes < (wasLow ? resumesAtBytes(reserved) : reserved);
 }
 
-/** Only the reserve is left: the node accepts deletes, but no other writes. */
+/**
+ * Returns the error for when only the reserve is left: the node accepts deletes, but no other
+ * writes.
+ */
 export function diskLow(space: DiskSpace, reserved: number): KvorumError {
   const kept = `the last ${sizeText(reserved)} are kept for deletes, flushes and compaction`;
   const message = `${freeText(space)}, and ${kept}: it takes deletes, but no other writes`;
@@ -214,7 +224,9 @@ export function diskLow(space: DiskSpace, reserved: number): KvorumError {
   return new KvorumError('DISK_FULL', message, fix);
 }
 
-/** Less than half of the reserve is left: the node refuses deletes too. */
+/**
+ * Returns the error for when less than half of the reserve is left: the node rejects deletes too.
+ */
 export function diskExhausted(space: DiskSpace, reserved: number): KvorumError {
   const left = sizeText(upkeepReservedBytes(reserved));
   const kept = `the last ${left} are kept for flushes and compaction`;

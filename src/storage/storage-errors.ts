@@ -1,9 +1,12 @@
-// The errors of this folder, one function each. A message says what failed and where; a fix says
-// what to do about it.
+// The errors of the storage engine, one function each. An error's message says what failed and
+// where, and its fix says what to do.
 
 import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 
-/** Data that was durable does not read as it was written. Such data is never cut off or deleted. */
+/**
+ * Returns the error for durable data that does not read back as it was written. Such data is never
+ * truncated or deleted.
+ */
 export function corruption(file: string, what: string, cause?: unknown): KvorumError {
   const fix =
     'Nothing was changed. Keep the directory: docs/errors.md says how to rebuild from other ' +
@@ -11,7 +14,9 @@ export function corruption(file: string, what: string, cause?: unknown): KvorumE
   return new KvorumError('CORRUPTION', `${file}: ${what}`, fix, cause);
 }
 
-/** Whether a read failed because of damage: a wrong checksum, or EIO for an unreadable sector. */
+/**
+ * Whether a read failed because of corruption: a wrong checksum, or EIO for an unreadable sector.
+ */
 export function isDamage(error: unknown): error is KvorumError {
   if (!(error instanceof KvorumError)) return false;
   const { cause, code } = error;
@@ -21,8 +26,8 @@ export function isDamage(error: unknown): error is KvorumError {
 }
 
 /**
- * What `open` resolves with, or the CORRUPTION that prevents it. A failed read is repeated once.
- * Rejects with other errors.
+ * Resolves with the opened file, or with the CORRUPTION error that prevents opening it. A failed
+ * disk read is retried once. Rejects with any other error.
  */
 export async function openedOrDamage<File>(
   file: string,
@@ -39,7 +44,7 @@ export async function openedOrDamage<File>(
   }
 }
 
-/** The file that a CORRUPTION or IO_ERROR names. */
+/** Returns the name of the file that a CORRUPTION or IO_ERROR refers to. */
 export function fileOf({ message }: KvorumError): string {
   return message.slice(0, message.indexOf(':'));
 }
@@ -48,7 +53,7 @@ export function corruptionAt(file: string, offset: number, what: string, cause?:
   return corruption(file, `at offset ${offset}: ${what}`, cause);
 }
 
-/** Runs `decode` and turns BAD_BYTES into CORRUPTION at this place of the file. */
+/** Runs `decode` and converts BAD_BYTES into CORRUPTION at the given file offset. */
 export function decodingAt<T>(file: string, offset: number, decode: () => T): T {
   try {
     return decode();

@@ -1,4 +1,4 @@
-// An entry of a table, and what is known about a table without opening it.
+// Types for table entries, and for the table metadata that is available without opening the table.
 //
 // Tables sort entries by the key `keyspace u8 · slot u16 · user key`: comparing these bytes
 // compares (keyspace, slot, key).
@@ -15,18 +15,18 @@ export type TableKey = Buffer;
 /** The type of an entry. The log and tables contain these numbers. */
 export type EntryKind = typeof VALUE | typeof REMOVAL | typeof POINTER;
 export const VALUE = 0;
-/** The key was removed; older entries of it are obsolete. */
+/** Entry kind for a removed key. Older entries of the key are obsolete. */
 export const REMOVAL = 1;
 /**
- * The value is in a value file, and the entry has a pointer to it (values/value-pointer.ts). Only
- * tables have such entries.
+ * Entry kind for a pointer to a value in a value file (values/value-pointer.ts). Only tables have
+ * such entries.
  */
 export const POINTER = 2;
 
 /** The expiry of a value that does not expire. */
 export const NEVER = Number.POSITIVE_INFINITY;
 
-/** Where a stored value lies. One object is reused for many look-ups. */
+/** The location of a stored value in memory. One instance is reused for many lookups. */
 export class StoredSpan extends ByteSpan {
   /** Sequence of the write that stored the value. */
   sequence = 0;
@@ -36,11 +36,11 @@ export class StoredSpan extends ByteSpan {
 export interface KeyState extends Stored {
   readonly kind: EntryKind;
   /**
-   * Below 2^51, because it shares a varint with the kind: enough for 71 years at a million writes a
-   * second.
+   * Sequence of the write. It is below 2^51 because it shares a varint with the kind, which is
+   * enough for 71 years at a million writes per second.
    */
   readonly sequence: number;
-  /** Empty for a removal; a pointer if the value is in a value file. */
+  /** The value; empty for a removal, and a pointer if the value is in a value file. */
   readonly value: Buffer;
 }
 
@@ -49,8 +49,8 @@ export interface TableEntry extends KeyState {
 }
 
 /**
- * The visible value of a key; undefined if the key was removed or dropped. `after` is the sequence
- * of the last drop of the key's slot. The value may still be a pointer.
+ * Returns the visible value of a key, or undefined if the key was removed or dropped. `after` is
+ * the sequence of the last drop of the key's slot. The value may still be a pointer.
  */
 export function storedOf(state: KeyState | undefined, after: number): Stored | undefined {
   return state !== undefined && isShown(state.kind, state.sequence, after) ? state : undefined;
@@ -69,14 +69,17 @@ export function tableKeyOf({ keyspace, slot, key }: EngineKey): TableKey {
   return bytes;
 }
 
-/** The longest table key of which one buffer is reused. */
+/** Maximum length of a table key for which a preallocated buffer is reused. */
 const REUSED_KEY_BYTES_MAX = 128;
-/** By length, because a table compares whole buffers. */
+/** One reusable buffer per key length, because tables compare whole buffers. */
 const reusedKeys = Array.from({ length: REUSED_KEY_BYTES_MAX + 1 }, (_, length) =>
   Buffer.alloc(length),
 );
 
-/** As tableKeyOf(), but valid only until the next call: short keys cost no new buffer. */
+/**
+ * Like tableKeyOf(), but the result is valid only until the next call, so that short keys need no
+ * allocation.
+ */
 export function passingTableKeyOf(key: KeySpan): TableKey {
   const length = TABLE_KEY_PREFIX_BYTES + key.length;
   const bytes = reusedKeys[length] ?? Buffer.allocUnsafe(length);
@@ -87,7 +90,10 @@ export function passingTableKeyOf(key: KeySpan): TableKey {
   return bytes;
 }
 
-/** The user key is a view of `bytes`, not a copy. */
+/**
+ * Splits a table key into keyspace, slot and user key. The user key is a view of `bytes`, not a
+ * copy.
+ */
 export function engineKeyOf(bytes: TableKey): EngineKey {
   return {
     keyspace: bytes[0] as KeyspaceNumber,
@@ -96,7 +102,7 @@ export function engineKeyOf(bytes: TableKey): EngineKey {
   };
 }
 
-/** Facts that the table file itself contains. */
+/** Metadata that is stored in the table file itself. */
 export interface TableFile {
   /**
    * Number in the file name, such as table-0000000001.kvtable. A number is never reused in a
@@ -106,22 +112,22 @@ export interface TableFile {
   /** Size of the file. */
   readonly bytes: number;
   readonly entries: number;
-  /** How many of the entries are removals. */
+  /** Number of entries that are removals. */
   readonly removals: number;
   /** How much of each value file the table refers to, ascending by file number. */
   readonly values: readonly ValueUse[];
-  /** Both inclusive. */
+  /** The key range of the table. Both ends are inclusive. */
   readonly firstKey: TableKey;
   readonly lastKey: TableKey;
   readonly sequenceMin: number;
   readonly sequenceMax: number;
 }
 
-/** What the manifest records about a table, and what compaction plans with. */
+/** The metadata that the manifest records for a table and that compaction planning uses. */
 export interface TableInfo extends TableFile {
   /**
-   * Level 0 has the flushed tables, which overlap. Tables of any other level do not overlap each
-   * other.
+   * The table's LSM level. Level 0 holds flushed tables, which may overlap. Within any other level,
+   * tables do not overlap.
    */
   readonly level: number;
   /**
@@ -135,7 +141,7 @@ export function tableName(number: number): string {
   return `table-${String(number).padStart(10, '0')}.kvtable`;
 }
 
-/** Number of a table file; undefined if the name is not that of a table. */
+/** Returns the number of a table file, or undefined if `name` is not a table file name. */
 export function tableNumberOf(name: string): number | undefined {
   const match = /^table-(\d{10})\.kvtable$/.exec(name);
   return match === null ? undefined : Number(match[1]);

@@ -1,5 +1,5 @@
-// Helpers for the tests of this folder: an engine on a simulated machine whose power can be cut and
-// whose files can be damaged.
+// Helpers for the storage tests: an engine on a simulated machine whose power can be cut and whose
+// files can be corrupted.
 
 import { SimWorld } from '../../sim/world/sim-host.ts';
 import type { SimMachine } from '../../sim/world/sim-machine.ts';

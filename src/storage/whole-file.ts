@@ -4,7 +4,7 @@
 
 import type { Disk, DiskFile } from '../host/host.ts';
 
-/** Resolves with undefined if the file does not exist. */
+/** Reads a whole file. Resolves with undefined if the file does not exist. */
 export async function readWhole(disk: Disk, name: string): Promise<Buffer | undefined> {
   if (!(await disk.list()).includes(name)) return undefined;
   const file = await disk.open(name);
@@ -16,16 +16,16 @@ export async function readWhole(disk: Disk, name: string): Promise<Buffer | unde
 }
 
 /**
- * The new content is durable when the promise resolves. After a rejection the file may have the old
- * content or the new one, and a power cut may still change which. Rely on neither; replace the file
- * again.
+ * Atomically replaces a file. The new content is durable when the promise resolves. After a
+ * rejection the file may have either the old or the new content, and a power cut may still change
+ * which, so the caller must replace the file again.
  */
 export async function replaceWhole(disk: Disk, name: string, bytes: Buffer): Promise<void> {
   await disk.rename(await writeNew(disk, name, bytes), name);
   await disk.syncDirectory();
 }
 
-/** Name of the temporary file, which a crash may leave behind. */
+/** Returns the name of the temporary file, which a crash may leave behind. */
 export function newNameOf(name: string): string {
   return `${name}.new`;
 }
@@ -43,12 +43,12 @@ async function writeNew(disk: Disk, name: string, bytes: Buffer): Promise<string
   return newName;
 }
 
-/** What a disk writes in a few milliseconds. */
+/** Number of bytes between syncs, which a disk writes in a few milliseconds. */
 const SYNC_BYTES = 2 * 1024 * 1024;
 
 /**
- * Appends to a large file, and syncs it now and then. If all of it were synced at its end, the
- * commit log would wait for the disk as long as that takes.
+ * Appends to a large file and syncs it every SYNC_BYTES. A single sync at the end would block the
+ * commit log's disk access for its whole duration.
  */
 export async function appendInSteps(file: DiskFile, bytes: Buffer): Promise<void> {
   const stepsBefore = Math.floor(file.size() / SYNC_BYTES);

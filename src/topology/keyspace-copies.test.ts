@@ -18,7 +18,7 @@ const CLUSTER = copiesOf([
   keyspace(4, '4'),
 ]);
 
-test('other numbers of copies are refused, wherever they stand', () => {
+test('a different replication factor is rejected, however it is configured', () => {
   const differing = (own: readonly Keyspace[], says: RegExp) => {
     throws(() => refuseOtherCopies(CLUSTER, copiesOf(own)), says);
   };
@@ -34,7 +34,7 @@ test('other numbers of copies are refused, wherever they stand', () => {
   differing([usual, carts, ledger, keyspace(7, 'wide', { n: 7 })], /has 3 copies .* not 7/);
 });
 
-test('a topology carries them to other nodes', () => {
+test('a topology carries the replication factors to other nodes', () => {
   const [clusterId, address] = [asClusterId('c0ffee'.padEnd(32, '0')), 'n1:7001' as Address];
   const member = {
     ...{ id: '1'.repeat(40), name: 'n1', host: 'n1', rack: 'r', dataCenter: 'east', capacity: 1 },

@@ -1,24 +1,27 @@
-// On how many nodes the copies of each keyspace stand. All nodes must agree on it: otherwise one
-// would look for keys where another does not write them. So the topology says it as soon as the
-// cluster has decided one; before that it is part of the cluster id.
+// The replication factor of each keyspace. All nodes must agree on it, or one node would look for
+// keys where another does not write them. It is part of the topology once the cluster has decided
+// on one; before that it is part of the cluster id.
 
 import { KvorumError } from '../base/errors.ts';
 import { type Copies, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 
-/** How many copies a configuration asks for, in all or in each data center. */
+/** The configured replication factor of a keyspace, in total or per data center. */
 export interface KeyspaceCopies {
   readonly number: number;
   readonly name: string;
   readonly copies: number | Copies;
 }
 
-/** Databases that nobody configured are left out: they have the copies of the default keyspace. */
+/**
+ * Returns the replication factors of the keyspaces. Unconfigured databases are left out, because
+ * they inherit from the default keyspace.
+ */
 export function copiesOf(keyspaces: readonly Keyspace[]): KeyspaceCopies[] {
   const named = keyspaces.filter((keyspace) => !isPlainDatabase(keyspace));
   return named.map(({ number, name, n, copies = n }) => ({ number, name, copies }));
 }
 
-/** Throws BAD_OPTION if the configuration of a node does not suit its cluster. */
+/** Throws BAD_OPTION if a node's replication factors differ from those of its cluster. */
 export function refuseOtherCopies(
   cluster: readonly KeyspaceCopies[],
   node: readonly KeyspaceCopies[],
@@ -31,7 +34,7 @@ export function refuseOtherCopies(
   }
 }
 
-/** As text. */
+/** Formats the replication factor of a keyspace, which defaults to that of keyspace 0. */
 function placementIn(keyspaces: readonly KeyspaceCopies[], number: number): string {
   const found = keyspaces.find((each) => each.number === number);
   const { copies = 0 } = found ?? keyspaces.find((each) => each.number === 0) ?? {};

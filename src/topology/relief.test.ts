@@ -6,10 +6,13 @@ const MINUTE = 60_000;
 const AFTER_MS = 10 * MINUTE;
 
 type Phase = Pick<Heat, 'own' | 'mean'> & Partial<Heat> & { readonly minutes: number };
-/** Of three nodes, each of which is asked for what it has. */
+/** One of three nodes, each of which only gets requests for its own slots. */
 const ASKED = { ownRequests: 1, ownSlots: 1 / 3 };
 
-/** What is decided, minute by minute; `isChanging` says when slots move. */
+/**
+ * Simulates the decisions minute by minute and returns the changes. `isChanging` says when slots
+ * migrate.
+ */
 function course(phases: readonly Phase[], isChanging = (_minute: number) => false) {
   const changes: [minute: number, relief: number][] = [];
   let memory: ReliefMemory = {};
@@ -34,14 +37,14 @@ function course(phases: readonly Phase[], isChanging = (_minute: number) => fals
 
 const HOT = { own: 0.9, mean: 0.5 };
 
-test('who stays hot gives up slots in two steps, and no more', () => {
+test('a node that stays hot sheds slots in two steps, and no more', () => {
   deepEqual(course([{ ...HOT, minutes: 100 }]), [
     [10, 1 / 8],
     [21, 1 / 4],
   ]);
 });
 
-test('a node keeps its slots for other reasons', () => {
+test('a node that misses any condition for being hot keeps its slots', () => {
   const calm: Record<string, Phase> = {
     'as busy as the others': { own: 0.9, mean: 0.8, minutes: 100 },
     'hardly busy, though the others are idle': { own: 0.4, mean: 0.1, minutes: 100 },
@@ -56,12 +59,12 @@ test('a node keeps its slots for other reasons', () => {
   deepEqual(course(peaks.flat()), []);
 });
 
-test('while slots move, time does not count', () => {
+test('time during a slot migration does not count', () => {
   const isChanging = (minute: number) => minute >= 8 && minute < 30;
   deepEqual(course([{ ...HOT, minutes: 41 }], isChanging), [[40, 1 / 8]]);
 });
 
-test('slots come back when the keys have cooled down, not because they have left', () => {
+test('slots return when the keys have cooled down, not because slots were shed', () => {
   const relieved = { own: 0.55, mean: 0.5, minutes: 200 };
   deepEqual(course([{ ...HOT, minutes: 30 }, relieved]).length, 2);
   const cooled = { own: 0.3, mean: 0.4, minutes: 200 };
@@ -73,7 +76,7 @@ test('slots come back when the keys have cooled down, not because they have left
   ]);
 });
 
-test('time in which the node did not look does not count', () => {
+test('time during which the node took no samples does not count', () => {
   const heat = { ...HOT, ...ASKED, relief: 0, isChanging: false };
   let memory: ReliefMemory = {};
   for (const minute of [0, 1, 30, 31, 39]) {

@@ -1,37 +1,39 @@
-// Decides whether a node should have fewer slots because it is busier than the others: some of its
-// keys are asked for more often. Its capacity then counts as an eighth or a quarter smaller, so the
-// next plan moves slots away from it, but not the hot ones, which would only heat up another node.
+// Hot-node rebalancing: decides whether a node should have fewer slots because hot keys make it
+// busier than the others. Its capacity is then reduced by an eighth or a quarter, so the next plan
+// moves slots away from it. The hot slots stay, because they would only overload another node.
 //
-//   less   it is busy for more than half of the time, and 1.3 times as much as the mean of its data
-//          center, and clients ask it above all for its own slots, for `afterMs`
-//   more   with all its slots it would be as busy as the others again, for three times as long
-//   same   while slots move, or a node is away: the figures will be others afterwards
+//   shed     for `afterMs` the node is busy more than half of the time and 1.3 times as much as
+//            the mean of its data center, and its requests are mostly for its own slots
+//   restore  for three times as long, it would be no busier than the others even with all its slots
+//   wait     while slots migrate or a node is down, because the load will differ afterwards
 //
-// Each node decides for itself. More copies of a hot slot would not help: they make its writes and
-// its reads dearer.
+// Each node decides for itself. More replicas of a hot slot would not help, because they make its
+// writes and reads more expensive.
 
 export interface Heat {
-  /** Monotonic clock. */
+  /** The current time on the monotonic clock. */
   readonly nowMs: number;
-  /** Shares of the time in which event loops work: of this node, and the mean of those near it. */
+  /** Event-loop utilization of this node, and the mean of its data center, from 0 to 1. */
   readonly own: number;
   readonly mean: number;
-  /** Which share of the requests at this node is for its own slots, and of all slots these are. */
+  /**
+   * The fraction of this node's requests that are for its own slots, and its fraction of all slots.
+   */
   readonly ownRequests: number;
   readonly ownSlots: number;
-  /** By how much its capacity counts less already. */
+  /** The fraction by which the node's capacity is already reduced. */
   readonly relief: number;
-  /** Whether slots move, or a node is away. */
+  /** Whether slots are migrating or a node is down. */
   readonly isChanging: boolean;
 }
 
 export interface ReliefDecision {
   readonly relief: number;
-  /** To be handed to the next decision. */
+  /** The state to pass to the next decision. */
   readonly memory: ReliefMemory;
 }
 
-/** Since when it has been hot, or cool, and when that was seen last. */
+/** The time since which the node has been hot or cool, and the time of the last sample. */
 export interface ReliefMemory {
   readonly seenMs?: number;
   readonly hotMs?: number | undefined;
@@ -40,20 +42,30 @@ export interface ReliefMemory {
 
 const STEP = 1 / 8;
 const RELIEF_MAX = 1 / 4;
-/** Below it a node has enough room for its requests, however idle the others are. */
+/**
+ * Minimum utilization of a hot node. Below it a node has enough headroom, however idle the others
+ * are.
+ */
 const BUSY_MIN = 0.5;
 const HOT = 1.3;
 const COOL = 1.1;
 /**
- * A node that all clients ask for all keys gets as many requests for its own slots as these earn.
- * One whose slots make it hot gets more: so much more, of what is left to 1.
+ * If clients send all keys to a node, its fraction of own-slot requests equals its fraction of the
+ * slots. A node is hot because of its slots only if the first exceeds the second by this part of
+ * the distance to 1.
  */
 const LEANING = 1 / 4;
-/** What was seen before a pause of so much of `afterMs`, such as that of a process, is too old. */
+/**
+ * After a gap between samples of this fraction of `afterMs`, such as a process pause, earlier
+ * samples are discarded.
+ */
 const PAUSE = 1 / 6;
-/** Shorter ones are those of a busy node. */
+/** Minimum gap that discards earlier samples. Shorter gaps are normal on a busy node. */
 const PAUSE_MS_MIN = 30_000;
-/** Slots that come back cost as much as those that go, and nothing is lost meanwhile. */
+/**
+ * Factor by which restoring slots waits longer than shedding them, because it costs as much and is
+ * not urgent.
+ */
 const PATIENCE = 3;
 
 export function decideRelief(

@@ -22,24 +22,24 @@ const TICK_MS = 10 * SECOND;
 const RULES: ScaleRules = { min: 3, max: 12, ...USUAL_SCALE_TIMES };
 
 interface Run {
-  /** The numbers of nodes that were wanted, without repetitions. */
+  /** The sequence of wanted node counts, without consecutive duplicates. */
   readonly counts: readonly number[];
-  /** How often a growing cluster began to shrink, or the other way round. */
+  /** Number of reversals between growing and shrinking. */
   readonly turns: number;
-  /** Time in which the nodes had more than 90 % of what they can do. */
+  /** Time during which the nodes were above 90 % utilization. */
   readonly strainedMs: number;
 }
 
 interface Scenario {
-  /** What there is to do at a time, in nodes that work all the time. */
+  /** The load at a given time, in fully utilized nodes. */
   readonly load: (ms: number) => number;
   readonly hours: number;
-  /** How long it takes until another number of nodes has the data. */
+  /** Duration of the slot migration after a change of the node count. */
   readonly moveMs: number;
   readonly seed?: number;
 }
 
-/** A cluster that does what is decided, under a load that wavers by five per cent. */
+/** Simulates a cluster that follows the decisions, under a load with 5 % noise. */
 function run({ load, hours, moveMs, seed = 1 }: Scenario): Run {
   const random = randomFrom(seed);
   const counts = [RULES.min];
@@ -86,17 +86,17 @@ function randomFrom(seed: number): () => number {
   };
 }
 
-/** Rises for two hours and falls for two. */
+/** A load that rises for two hours and later falls for two. */
 const ramp = (ms: number) => {
   const hour = ms / HOUR;
   return 1.5 + 4.5 * Math.max(0, Math.min(1, (hour - 1) / 2, (7 - hour) / 2));
 };
-/** Doubles for three hours. */
+/** A load that doubles for three hours. */
 const jump = (ms: number) => (ms > HOUR && ms < 4 * HOUR ? 3.6 : 1.8);
-/** Three days, the first of which begins in the morning. */
+/** A daily load cycle that starts in the morning. */
 const day = (ms: number) => 3 + 2 * Math.sin((2 * Math.PI * ms) / (24 * HOUR));
 
-test('the direction turns as often as the load does, however long moves take', () => {
+test('scaling reverses only when the load does, however long migrations take', () => {
   for (const moveMs of [2 * MINUTE, 20 * MINUTE]) {
     equal(run({ load: ramp, hours: 14, moveMs }).turns, 1);
     equal(run({ load: jump, hours: 14, moveMs }).turns, 1);
@@ -104,14 +104,14 @@ test('the direction turns as often as the load does, however long moves take', (
   }
 });
 
-test('nodes come in time for a ramp, and within minutes for a jump', () => {
+test('nodes are added in time for a ramp, and within minutes for a jump', () => {
   equal(run({ load: ramp, hours: 14, moveMs: 2 * MINUTE }).strainedMs, 0);
   const { counts, strainedMs } = run({ load: jump, hours: 3, moveMs: 2 * MINUTE });
   ok(strainedMs < 5 * MINUTE, `${strainedMs / SECOND} s`);
   deepEqual(counts, [3, 6]);
 });
 
-test('under a constant load the direction never turns, at whatever edge it is', () => {
+test('scaling never reverses under a constant load, even near a threshold', () => {
   for (let load = 0.5; load < 8; load += 0.05) {
     const { counts, turns } = run({ load: () => load, hours: 12, moveMs: 2 * MINUTE });
     equal(turns, 0, `${load} nodes at work: ${counts.join(', ')}`);
@@ -125,7 +125,10 @@ interface Situation extends Partial<Omit<ScaledCluster, 'nowMs' | 'members'>> {
   readonly rules?: Partial<ScaleRules>;
 }
 
-/** The decision after a calm hour and then this situation for a time, or the first that changes. */
+/**
+ * Simulates a calm hour followed by this situation. Returns the first decision that changes the
+ * count, or else the last one.
+ */
 function decisionIn({ nodes, load, forMs, rules, ...rest }: Situation): ScaleDecision {
   const cluster = { wanted: nodes, needed: 3, isMoving: false, ...rest };
   const decided = { min: 1, max: 12, ...USUAL_SCALE_TIMES, ...rules };
@@ -139,7 +142,7 @@ function decisionIn({ nodes, load, forMs, rules, ...rest }: Situation): ScaleDec
   return decision;
 }
 
-test('busy nodes ask for more after two minutes, idle ones for fewer after thirty', () => {
+test('a busy cluster grows after two minutes, an idle one shrinks after thirty', () => {
   const busy = { nodes: 4, load: { busyPercent: 80 } };
   equal(decisionIn({ ...busy, forMs: 119 * SECOND }).wanted, 4);
   const more = decisionIn({ ...busy, forMs: 4 * MINUTE });
@@ -150,7 +153,7 @@ test('busy nodes ask for more after two minutes, idle ones for fewer after thirt
   equal(decisionIn({ ...idle, forMs: 31 * MINUTE }).wanted, 5);
 });
 
-test('a cluster at most doubles, and stays within its range and above what its copies need', () => {
+test('a cluster at most doubles, and respects its range and replication factors', () => {
   const full = { load: { busyPercent: 100 }, forMs: 3 * MINUTE };
   equal(decisionIn({ ...full, nodes: 1, needed: 1 }).wanted, 2);
   equal(decisionIn({ ...full, nodes: 10 }).wanted, 12);
@@ -162,7 +165,7 @@ test('a cluster at most doubles, and stays within its range and above what its c
   equal(decisionIn({ ...idle, nodes: 9, rules: { max: 7 } }).wanted, 7);
 });
 
-test('refusals of all nodes speed a busy cluster up; more nodes are no cure for idle ones', () => {
+test('rejections on all nodes speed up growth only if the nodes are busy', () => {
   const refusing = { busyPercent: 65, refusedPerSecond: 500 };
   equal(decisionIn({ nodes: 3, load: refusing, forMs: 25 * SECOND }).wanted, 3);
   const soon = decisionIn({ nodes: 3, load: refusing, forMs: 35 * SECOND });
@@ -172,7 +175,7 @@ test('refusals of all nodes speed a busy cluster up; more nodes are no cure for 
   equal(decisionIn({ nodes: 3, load: idle, forMs: HOUR }).wanted, 3);
 });
 
-test('data that fills the disks asks for more nodes, files of others do not', () => {
+test('disks full of data trigger growth, disks full of other files do not', () => {
   const ours = { busyPercent: 5, dataPercent: 80, freePercent: 15 };
   const { wanted, why } = decisionIn({ nodes: 4, load: ours, forMs: 10 * MINUTE });
   equal(wanted, 6);
@@ -183,13 +186,13 @@ test('data that fills the disks asks for more nodes, files of others do not', ()
   equal(decisionIn({ nodes: 4, load: withoutOne, forMs: HOUR }).wanted, 4, 'three would be full');
 });
 
-test('machines that never came are not wanted any more when the load is gone', () => {
+test('machines that never joined are no longer wanted once the load is gone', () => {
   const waiting = { nodes: 4, wanted: 8, forMs: 31 * MINUTE };
   equal(decisionIn({ ...waiting, load: { busyPercent: 60 } }).wanted, 8);
   equal(decisionIn({ ...waiting, load: { busyPercent: 10 } }).wanted, 3);
 });
 
-test('fewer are allowed: a new steward rests before, and waits for members that are away', () => {
+test('a lower maximum applies after the cooldown, once all members are up', () => {
   const allowed = { ...RULES, max: 5 };
   const leftMs = (awayUntilMs: number) => {
     let memory: ScaleMemory | undefined;
@@ -227,7 +230,7 @@ test('no node leaves while one of the others could not take its share', () => {
   equal(after({ dataPercent: 70, freePercent: 20 }), 5, 'its disk is small');
 });
 
-test('time in which the steward did not look does not count', () => {
+test('time during which the controller took no samples does not count', () => {
   const after = (busyPercent: number, ...pausesMs: readonly number[]) => {
     const cluster = { members: membersWith(6, { busyPercent }), wanted: 6, needed: 3 };
     let decision = decideScale(undefined, { ...cluster, nowMs: 0, isMoving: false }, RULES);
@@ -242,7 +245,7 @@ test('time in which the steward did not look does not count', () => {
   equal(after(95, SECOND, HOUR), 6);
 });
 
-test('nothing is decided while slots move, or a member is away, rebuilt or silent', () => {
+test('nothing is decided during a migration, outage, rebuild or missing load data', () => {
   const cluster = { nowMs: 2 * HOUR, wanted: 3, needed: 3, isMoving: false };
   const members = membersWith(3, { busyPercent: 99 });
   const memory = {
@@ -275,7 +278,7 @@ test('nothing is decided while slots move, or a member is away, rebuilt or silen
   }
 });
 
-test('a steward rests for five minutes when it takes over, and after each change', () => {
+test('a controller has a five-minute cooldown after takeover and after each change', () => {
   const wantedMs: number[] = [];
   let memory: ScaleMemory | undefined;
   let wanted = 3;

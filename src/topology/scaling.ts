@@ -1,16 +1,16 @@
-// Decides how many nodes a cluster should have, from what its members say about their load. The
-// steward asks once a tick; others start and stop the machines.
+// Autoscaling: decides how many nodes a cluster should have, based on the load that its members
+// report. The controller calls it once per tick; a machine provider starts and stops the machines.
 //
-//   more    event loops work for more than 70 % of the time, or data takes more than 75 % of its
-//           room, for `upAfterMs`; or all nodes refuse requests for a quarter of that time
-//   fewer   one, if also without it less than 50 % and 60 % were in use, and no member would be
-//           above 70 % and 75 %, for `downAfterMs`
-//   same    while slots move, or a member is away or being rebuilt: what its figures say is not
-//           what they will be; and for a while after each change
+//   grow     for `upAfterMs`, event-loop utilization is above 70 % or data fills more than 75 % of
+//            its disk space; or all nodes reject requests for a quarter of that time
+//   shrink   by one node, if for `downAfterMs` the two figures would be below 50 % and 60 % without
+//            it, and no single member would be above 70 % and 75 %
+//   wait     while slots migrate or a member is down or rebuilding, because the load will differ
+//            afterwards; and during the cooldown after each change
 //
-// A cluster that grows gets as many nodes as bring it to 55 % and 60 %, at most twice as many. With
-// one node less it would be above that, so it never shrinks because it has grown, nor the other way
-// round: the direction turns only when the load does.
+// A growing cluster gets enough nodes to bring the two figures to 55 % and 60 %, but at most
+// doubles. With one node less it would be above these goals, so growing never triggers shrinking,
+// nor vice versa: the direction reverses only when the load does.
 
 import { assert } from '../base/assert.ts';
 import type { Load } from '../membership/gossip-message.ts';
@@ -18,21 +18,23 @@ import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
 
 export interface ScaleRules {
-  /** The fewest and the most nodes that may be wanted. */
+  /** Minimum and maximum node count. */
   readonly min: number;
   readonly max: number;
-  /** For how long the load must be high before more nodes are wanted. */
+  /** How long the load must be high before the cluster grows. */
   readonly upAfterMs: number;
-  /** For how long it must be low before one less is. */
+  /** How long the load must be low before the cluster shrinks by one node. */
   readonly downAfterMs: number;
   /**
-   * Requests per second with which a node counts as fully at work, whatever its event loop says:
-   * for trials with nodes that share a processor.
+   * Requests per second at which a node counts as fully utilized, regardless of its event loop.
+   * Meant for trials with nodes that share a processor.
    */
   readonly requestsMax?: number | undefined;
 }
 
-/** Half an hour outlasts most pauses of the load, and a node too many costs little. */
+/**
+ * Default delays. Half an hour outlasts most dips in the load, and one surplus node costs little.
+ */
 export const USUAL_SCALE_TIMES = { upAfterMs: 2 * 60_000, downAfterMs: 30 * 60_000 } as const;
 
 export interface ScaledMember {
@@ -42,65 +44,84 @@ export interface ScaledMember {
 }
 
 export interface ScaledCluster {
-  /** Monotonic clock. */
+  /** The current time on the monotonic clock. */
   readonly nowMs: number;
-  /** Members that hold slots and do not leave. */
+  /** Members that hold slots and are not leaving. */
   readonly members: readonly ScaledMember[];
-  /** How many nodes the newest topology wants. */
+  /** The wanted node count in the latest topology. */
   readonly wanted: number;
-  /** With fewer nodes a keyspace could not have all its copies. */
+  /** Minimum node count at which every keyspace can have all its replicas. */
   readonly needed: number;
-  /** Whether slots move, or wait for it. */
+  /** Whether a slot migration is running or pending. */
   readonly isMoving: boolean;
 }
 
 export interface ScaleDecision {
   readonly wanted: number;
-  /** For operators, also when nothing changes: `event loops work for 61 % of the time`. */
+  /**
+   * An explanation for operators, even when nothing changes: `event loops work for 61 % of the
+   * time`.
+   */
   readonly why: string;
-  /** Whether a member may leave now: none is away or being rebuilt, and no slots move. */
+  /**
+   * Whether a member may leave now: no member is down or rebuilding, and no slots are migrating.
+   */
   readonly isCalm: boolean;
-  /** To be handed to the next decision. */
+  /** The state to pass to the next decision. */
   readonly memory: ScaleMemory;
 }
 
 export interface ScaleMemory {
-  /** When the wanted number changed last, or the first decision was asked for. */
+  /** The time of the last change of the wanted count, or else of the first decision. */
   readonly changedMs: number;
-  /** Absent while the cluster is not calm, since figures of such a time say nothing about later. */
+  /**
+   * The smoothed load. Absent while the cluster is not calm, because load measured then does not
+   * predict later load.
+   */
   readonly trend?: Trend | undefined;
 }
 
-/** Shares from 0 to 1 of all members together, smoothed. */
+/** The smoothed load of all members together, as fractions from 0 to 1. */
 interface Trend {
   readonly atMs: number;
   readonly busy: number;
   readonly full: number;
-  /** Share of the members that refuse requests. */
+  /** Fraction of the members that reject requests. */
   readonly refusing: number;
-  /** How near the fullest or busiest member is to what makes a cluster grow, which is 1. */
+  /** Load of the fullest or busiest member, relative to the threshold for growth, which is 1. */
   readonly peak: number;
   readonly highSinceMs: number | undefined;
   readonly lowSinceMs: number | undefined;
 }
 
-/** Above `high` a cluster grows until it is at `goal`; it shrinks if that leaves it below `low`. */
+/**
+ * Utilization thresholds. Above `high` a cluster grows until it is at `goal`; it shrinks if it
+ * would stay below `low`.
+ */
 const BUSY = { high: 0.7, goal: 0.55, low: 0.5 } as const;
-/** Compaction needs room for what it writes anew. */
+/** Disk usage thresholds. They leave compaction room for the files that it rewrites. */
 const FULL = { high: 0.75, goal: 0.6, low: 0.6 } as const;
-/** Reached by all members in half of the time over which figures are smoothed, by a third never. */
+/**
+ * Threshold for the smoothed fraction of rejecting members. It is reached after half the smoothing
+ * time if all members reject, and never if only a third do.
+ */
 const REFUSING = 0.4;
-/** Pause after a change, in units of `upAfterMs`: in it the load spreads over the new members. */
+/**
+ * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
+ */
 const REST = 2.5;
 const GROWTH_MAX = 2;
-/** For how long one look at the figures counts, in units of `upAfterMs`, however late it is. */
+/** Maximum time that one sample counts for, however late it is, in units of `upAfterMs`. */
 const LOOK_MAX = 1 / 12;
-/** The steward looks once a second. After such a pause, as of a process, the trend begins anew. */
+/**
+ * The controller samples once a second. After a gap this long, such as a process pause, the trend
+ * starts over.
+ */
 const PAUSE_MS = 30_000;
 
 /**
- * With how many nodes all keyspaces have their copies, if `leaver` is the one that would leave
- * these members next. Two copies never share a host, so nodes that do count once.
+ * Returns the minimum node count at which all keyspaces have their replicas, given that `leaver`
+ * would leave next. Nodes on the same host count once, because two replicas never share a host.
  */
 export function nodesNeeded(
   members: readonly Member[],
@@ -122,7 +143,10 @@ function hostsOf(members: readonly Member[]): number {
   return new Set(members.map(({ host }) => host)).size;
 }
 
-/** `memory` is that of the previous decision of this steward; a new one has none, and rests. */
+/**
+ * Decides the wanted node count. `memory` comes from this controller's previous decision; a new
+ * controller has none and starts with a cooldown.
+ */
 export function decideScale(
   memory: ScaleMemory | undefined,
   cluster: ScaledCluster,
@@ -136,7 +160,8 @@ export function decideScale(
   const isRested = nowMs - changedMs >= REST * rules.upAfterMs;
   const obstacle = obstacleIn(cluster);
   const isCalm = obstacle === undefined;
-  // Who lowers a limit restarts the nodes one by one. Slots that move would hold that up.
+  // A lower maximum waits for a calm cluster and the cooldown, because the operator who lowered it
+  // is doing a rolling restart, which a migration would block.
   if (allowed > wanted || (allowed < wanted && isCalm && isRested)) {
     const why = `there may be ${least} to ${most} nodes`;
     return { wanted: allowed, why, isCalm, memory: { changedMs: nowMs } };
@@ -164,7 +189,7 @@ function obstacleIn({ members, isMoving }: ScaledCluster): string | undefined {
   return silent && `${silent.name} does not say how busy it is: upgrade it`;
 }
 
-/** More nodes than there are, or one less; undefined if the load asks for neither. */
+/** Returns a higher node count, or one node less, or undefined if the load calls for neither. */
 function nextCount(
   trend: Trend,
   { nowMs, members, wanted }: ScaledCluster,
@@ -173,7 +198,8 @@ function nextCount(
   const { busy, full, refusing, highSinceMs, lowSinceMs } = trend;
   const count = members.length;
   const isHigh = highSinceMs !== undefined && nowMs - highSinceMs >= upAfterMs;
-  // Idle nodes that refuse requests wait for a disk or are asked one by one: more do not help.
+  // Rejections count only on busy nodes. Idle nodes that reject requests are waiting for a disk or
+  // are hit one at a time, so more nodes would not help.
   if (isHigh || (refusing > REFUSING && busy > BUSY.goal)) {
     const enough = Math.ceil(count * Math.max(busy / BUSY.goal, full / FULL.goal));
     const grown = Math.min(GROWTH_MAX * count, Math.max(count + 1, enough));
@@ -210,7 +236,7 @@ function trendAfter(
   const busy = smoothed(before?.busy, seen.busy);
   const full = smoothed(before?.full, seen.full);
   const peak = smoothed(before?.peak, seen.peak);
-  // One refusal proves nothing, so this figure begins at 0.
+  // The rejection figure starts at 0, because a single rejection proves nothing.
   const refusing = smoothed(before?.refusing ?? 0, seen.refusing);
   const withoutOne = members.length / (members.length - 1);
   const isHigh = busy > BUSY.high || full > FULL.high;
@@ -228,8 +254,8 @@ function trendAfter(
 }
 
 /**
- * What the data takes of the room that it could have. What others store on the disks is left out:
- * more nodes would not remove it.
+ * Returns the fraction of its available disk space that the data uses. Other files on the disks are
+ * excluded, because more nodes would not remove them.
  */
 function fullShare(loads: readonly Load[]): number {
   const known = loads.filter(({ freePercent }) => freePercent <= 100);

@@ -47,7 +47,7 @@ function member(index: number): ClusterMember {
   };
 }
 
-/** Three nodes, and a fourth that is to get slots. */
+/** Returns a topology of three nodes with a migration planned to a fourth. */
 function joining(): AgreedTopology {
   const members = [1, 2, 3].map(member);
   const stated = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
@@ -58,7 +58,10 @@ function slotsIn(stage: number, { placement }: AgreedTopology): number {
   return placement.moving?.stages.filter((each) => each === stage).length ?? 0;
 }
 
-/** All topologies until the slots rest, if each slot is handed over as soon as it fills. */
+/**
+ * Returns all topologies of a migration in which each slot is handed over as soon as it starts
+ * filling.
+ */
 function way(progress: Partial<Progress>): AgreedTopology[] {
   const all = {
     ...{ handedOver: SlotSet.ALL, heldUp: SlotSet.NONE, lastOf: () => 1, wave: SLOT_COUNT },
@@ -89,7 +92,7 @@ test('with little data all slots move at the same time, in four steps', () => {
   deepEqual(steps.at(-1)?.placement.owners, steps[0]?.placement.moving?.owners);
 });
 
-test('who replaces a member gets its copies, and nothing else moves', () => {
+test("a replacement node gets the old member's replicas, and nothing else moves", () => {
   const keyspaces = [DEFAULT_KEYSPACE];
   const members = [1, 2, 3, 4, 5].map(member);
   const first = new PlacedTopology({ clusterId: CLUSTER, epoch: 1, members, keyspaces });
@@ -107,7 +110,7 @@ test('who replaces a member gets its copies, and nothing else moves', () => {
   }
 });
 
-test('a member with slots that starts in another rack changes nobody its primaries', () => {
+test('a member with slots that starts in another rack changes no primaries', () => {
   const keyspaces = [DEFAULT_KEYSPACE];
   const members = [1, 2, 3, 4, 5].map(member);
   const first = new PlacedTopology({ clusterId: CLUSTER, epoch: 1, members, keyspaces });
@@ -126,7 +129,7 @@ test('a member with slots that starts in another rack changes nobody its primari
   equal(back.members[0]?.rack, 'r2');
 });
 
-test('the capacity that an operator set stays until the configuration says another one', () => {
+test('a capacity set by an operator stays until the configuration changes', () => {
   const members = [1, 2, 3].map(member);
   const keyspaces = [DEFAULT_KEYSPACE];
   const { id } = member(1);
@@ -147,7 +150,7 @@ function wanting(topology: AgreedTopology, to: number): AgreedTopology {
   return withWanted(topology, { from: topology.wanted, to });
 }
 
-test('a decision about the number of nodes holds for what it was made for', () => {
+test('a decision on the node count applies only to the state it was based on', () => {
   const known = wanting(joining(), 4);
   const grown = wanting(known, 8);
   equal(withWanted(known, { from: 4, to: 5 }).wanted, 5);
@@ -159,7 +162,7 @@ test('a decision about the number of nodes holds for what it was made for', () =
   equal(withOneLess(fewer, member(3).id), fewer, 'one has left already');
 });
 
-test('who comes back is not spared for what was hot before', () => {
+test('a returning member loses its hot-node capacity reduction', () => {
   const { members, ...rest } = joining();
   const as = (membership: 'in' | 'gone') => {
     const relief = { share: 1 / 4, slots: [7 as Slot] };
@@ -171,7 +174,7 @@ test('who comes back is not spared for what was hot before', () => {
   deepEqual([as('in'), as('gone')], [1 / 4, undefined]);
 });
 
-test('who cancels a change also cancels the number of nodes that led to it', () => {
+test('cancelling a change also cancels the wanted node count that caused it', () => {
   const grown = joining();
   equal(cancelled(wanting(grown, 5)).wanted, 3, 'no more machines start');
   const { moving } = grown.placement;
@@ -182,7 +185,7 @@ test('who cancels a change also cancels the number of nodes that led to it', () 
   equal(cancelled(planned(other, 3)).wanted, 6, 'that was about who, not how many');
 });
 
-test('a replacement that is asked for again after it was cancelled removes nobody', () => {
+test('repeating a replacement after it was cancelled removes no other member', () => {
   const grown = joining();
   const four = { ...grown, placement: { owners: grown.placement.moving?.owners as Uint16Array } };
   const old = { id: member(4).id, to: 'leaving' } as const;
@@ -195,7 +198,7 @@ test('a replacement that is asked for again after it was cancelled removes nobod
   );
 });
 
-test('another capacity is cancelled once the old one is set', () => {
+test('a capacity change can be cancelled once the old capacity is set again', () => {
   const four = {
     ...joining(),
     placement: { owners: joining().placement.moving?.owners as Uint16Array },
@@ -207,7 +210,7 @@ test('another capacity is cancelled once the old one is set', () => {
   deepEqual(back, four.placement.owners);
 });
 
-test('a topology that takes over what the one before has computed is the same', () => {
+test("reusing the previous topology's tables gives the same placement", () => {
   const keyspaces = [DEFAULT_KEYSPACE];
   let before: PlacedTopology | undefined;
   for (const each of way({ wave: SLOT_COUNT / 4 })) {
@@ -225,7 +228,7 @@ test('a topology that takes over what the one before has computed is the same', 
   }
 });
 
-test('what holds for the first slot of a span holds for all of them', () => {
+test('all slots of a span have the same stage and replicas as its first slot', () => {
   const pair = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'pair', n: 2, r: 1, w: 2 };
   const keyspaces = [DEFAULT_KEYSPACE, pair];
   for (const each of way({ wave: SLOT_COUNT / 4 })) {
@@ -247,7 +250,7 @@ test('what holds for the first slot of a span holds for all of them', () => {
   }
 });
 
-test('with much data they move in waves, and the first ones arrive early', () => {
+test('with much data slots migrate in waves, and the first ones arrive early', () => {
   const wave = waveOf((100 * 1024 * MIB) / SLOT_COUNT);
   equal(wave, SLOT_COUNT / 16);
   const steps = way({ wave });
@@ -257,7 +260,7 @@ test('with much data they move in waves, and the first ones arrive early', () =>
   equal(steps.at(-1)?.placement.moving, undefined);
 });
 
-test('slots go on, and others begin, when half of those that fill are handed over', () => {
+test('slots advance, and others start, when half of the filling slots are handed over', () => {
   const wave = 1_000;
   let handedOver = 0;
   const step = (topology: AgreedTopology) =>
@@ -280,7 +283,7 @@ test('slots go on, and others begin, when half of those that fill are handed ove
   equal(step(later), undefined);
 });
 
-test('who leaves goes on voting while too few of the others have told their births', () => {
+test('a leaving member keeps voting until enough others have reported disk ids', () => {
   const members = [1, 2, 3, 4].map(member);
   const stated = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
   const first = new PlacedTopology(stated);

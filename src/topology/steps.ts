@@ -2,12 +2,12 @@
 // of the present topology decide (consensus/), and the steward asks them to
 // (node/control/controller.ts).
 //
-// Members may come and go at any time. They get and give up slots by a plan, and a new plan is made
-// only while all slots rest. Slots begin to fill in waves, so that a newcomer serves its first ones
-// early, and few copies stand on both sides at a time.
+// Members may join and leave at any time. They gain and lose slots according to a plan, and a new
+// plan is made only while no slots are migrating. Slots start filling in waves, so that a new node
+// serves its first slots early and few slots are stored on both sides at a time.
 //
-// To cancel a plan, its two layouts swap places: a slot that was filling on one side is, seen from
-// the other, switching back.
+// A plan is cancelled by swapping its two layouts: a slot that was filling in one direction is
+// switching back in the other.
 
 import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
@@ -33,24 +33,27 @@ import {
   votersAmong,
 } from './topology.ts';
 
-/** What the nodes say of a move. */
+/** The progress of a slot migration, as reported by the nodes. */
 export interface Progress {
-  /** Slots whose next primaries have all taken over what the old ones had. */
+  /** Slots whose new primaries have all received the data of the old primaries. */
   readonly handedOver: SlotSet;
-  /** Slots that a member who is away holds, or is to have. */
+  /** Slots that are blocked because one of their current or future replicas is down. */
   readonly heldUp: SlotSet;
   /**
-   * The incarnation under which the node writes, which has no slots any more; undefined while it
-   * keeps any copies.
+   * Returns the write incarnation of a member that has no slots left; undefined while it still
+   * stores any data.
    */
   lastOf(member: MemberIndex): number | undefined;
   /** So many slots may fill at the same time; see waveOf(). */
   readonly wave: number;
 }
 
-/** A plan with much data takes about as many waves. Each costs 1.5 seconds beside the copying. */
+/**
+ * Approximate number of waves for a plan with much data. Each wave costs 1.5 seconds in addition to
+ * the copying.
+ */
 const WAVES = 16;
-/** What takes some seconds to copy, so that small clusters need one wave. */
+/** Minimum size of a wave. It takes a few seconds to copy, so small clusters need only one wave. */
 const WAVE_BYTES_MIN = 64 * 1024 * 1024;
 
 /**
@@ -63,10 +66,10 @@ export function waveOf(slotBytes: number): number {
 }
 
 /**
- * The next topology on the way of the present plan, once all nodes with slots have taken
- * `topology`. Undefined if there is nothing to do, or nothing yet. Each topology interrupts
- * comparisons and takes seconds, so slots go on together: half of those of a stage, and half a wave
- * of new ones.
+ * Returns the next topology of the current plan, or undefined if there is nothing to do yet. Called
+ * once all nodes with slots have applied `topology`. Each topology interrupts anti-entropy and
+ * takes seconds, so slots advance in groups: at least half of a stage's slots, and at least half a
+ * wave of new slots.
  */
 export function stepAfter(
   topology: AgreedTopology,
@@ -88,7 +91,7 @@ export function stepAfter(
   return next(topology, { placement: { ...topology.placement, moving: { ...moving, stages } } });
 }
 
-/** Begins with the next slots if there is room for half a wave. */
+/** Starts filling the next slots if there is room for half a wave. */
 function beginToFill(stages: Uint8Array, { heldUp, wave }: Progress): void {
   const room = wave - slotsAt(stages, FILLING).without(heldUp).size;
   if (room < wave / 2) return;
@@ -104,8 +107,8 @@ function setStage(stages: Uint8Array, slots: SlotSet, stage: number): void {
 }
 
 /**
- * The same topology, in which these members are away and no others. Slots of other members move on
- * without them.
+ * Returns the next topology, in which exactly these members are marked as down. Slots of other
+ * members continue to migrate without them.
  */
 export function withAway(topology: AgreedTopology, away: ReadonlySet<MemberIndex>): AgreedTopology {
   const members = topology.members.map((member, index): ClusterMember => {
@@ -127,7 +130,10 @@ function withoutEmptied(topology: AgreedTopology, progress: Progress): AgreedTop
   return next(topology, { members });
 }
 
-/** Whether each member has about the slots that its capacity earns, and nobody else has any. */
+/**
+ * Returns whether each staying member has about the slots that its capacity calls for, and no other
+ * member has any.
+ */
 export function isBalanced({ members, placement }: AgreedTopology): boolean {
   const owned = slotsOwned({ members, owners: placement.owners });
   const staying = members.filter(isStaying);
@@ -139,12 +145,12 @@ export function isBalanced({ members, placement }: AgreedTopology): boolean {
   });
 }
 
-/** How many plans are made to find one that moves no hot slot. */
+/** Maximum number of plans tried in search of one that moves no hot slot. */
 const PLANS_MAX = 4;
 
 /**
- * Starts to move slots, as few as possible, until each member has its share. Takes up to a second
- * of processor time. Throws PLACEMENT_IMPOSSIBLE.
+ * Plans the smallest slot migration that gives each member its share. Takes up to a second of CPU
+ * time. Throws PLACEMENT_IMPOSSIBLE.
  */
 export function planned(topology: AgreedTopology, copies: Replication): AgreedTopology {
   const { members, placement, epoch } = topology;
@@ -168,7 +174,7 @@ export function planned(topology: AgreedTopology, copies: Replication): AgreedTo
   });
   let owners = placement.owners;
   let leastMoved = Number.POSITIVE_INFINITY;
-  // Another seed gives a plan that is as good, and may leave hot slots where they are.
+  // A different seed gives an equally good plan, which may leave the hot slots in place.
   for (let seed = 1; seed <= PLANS_MAX && leastMoved > 0; seed++) {
     const rebalanced = rebalance(ring, staying.map(weighed), { n: copies, seed: seed ** 3 });
     const drafted = rebalanced.owners.map((owner) => indices[owner] as number);
@@ -189,12 +195,12 @@ export function anyOwnersAmong(members: readonly ClusterMember[]): Uint16Array {
   return owners;
 }
 
-/** As the ring should take it: a member with hot slots counts for less. */
+/** Returns the member with its effective capacity, which is reduced if it has hot slots. */
 function weighed(member: ClusterMember): ClusterMember {
   return { ...member, capacity: member.capacity * (1 - (member.relief?.share ?? 0)) };
 }
 
-/** The same topology in which a member has another share of the slots, because some are hot. */
+/** Returns the next topology with a new hot-node capacity reduction for a member. */
 export function withRelief(topology: AgreedTopology, id: NodeId, relief: Relief): AgreedTopology {
   const members = topology.members.map((member) => {
     return member.id === id ? { ...member, relief } : member;
@@ -203,8 +209,8 @@ export function withRelief(topology: AgreedTopology, id: NodeId, relief: Relief)
 }
 
 /**
- * The owners if one member leaves and another one comes that can stand in its place: then nothing
- * else has to move. Undefined if it is not so simple.
+ * Returns the new owners if exactly one member leaves and an equivalent member joins, so that only
+ * its slots have to move. Otherwise returns undefined.
  */
 function withHeir(
   { members, placement }: AgreedTopology,
@@ -227,8 +233,8 @@ function withHeir(
 }
 
 /**
- * Moves all slots back to where they came from. Who was to leave stays, and who was to get its
- * first slots leaves. Throws BAD_OPTION.
+ * Reverses the current migration. Members that were leaving stay, and members that were getting
+ * their first slots leave. Throws BAD_OPTION.
  */
 export function cancelled(topology: AgreedTopology): AgreedTopology {
   const { owners, moving } = topology.placement;
@@ -272,7 +278,8 @@ export function joined(topology: AgreedTopology, member: ClusterMember): AgreedT
   if (known !== undefined) {
     const { awayIn, membership, number } = known;
     const isBack = known.membership === 'gone';
-    // Who comes back gets other slots than those that were hot.
+    // A returning member loses its capacity reduction, because it will not get its former hot
+    // slots.
     const relief = isBack ? undefined : known.relief;
     const back = { ...atItsPlace(topology, member), awayIn, membership, number, relief };
     const changed = members.with(place, isBack ? withMembership(back, 'in') : back);
@@ -286,10 +293,9 @@ export function joined(topology: AgreedTopology, member: ClusterMember): AgreedT
 }
 
 /**
- * What a member says of itself, with two exceptions. If it has slots, it keeps its host, rack and
- * data center: their primaries follow from these, and would be others at once, without any copies.
- * And it keeps the capacity that an operator gave it, until its configuration says another one than
- * it did then.
+ * Returns a member's self-description, with two overrides. A member with slots keeps its host, rack
+ * and data center, because changing them would immediately assign primaries that have no data. A
+ * member also keeps a capacity set by an operator until its configured capacity changes.
  */
 export function atItsPlace<Told extends Pick<ClusterMember, 'id' | 'capacity'>>(
   { members, placement }: AgreedTopology,
@@ -308,9 +314,9 @@ export function atItsPlace<Told extends Pick<ClusterMember, 'id' | 'capacity'>>(
 }
 
 /**
- * Adds a member that takes the place of another one. Both changes stand in one topology, so the
- * next plan moves the slots of the one to the other. Who is a member already replaces nobody: the
- * request may come again after the plan was cancelled. Throws BAD_OPTION.
+ * Adds a member that replaces another. Both changes are in one topology, so the next plan moves the
+ * slots directly from the old member to the new. An existing member replaces nobody, because the
+ * request may be repeated after the plan was cancelled. Throws BAD_OPTION.
  */
 export function replaced(
   topology: AgreedTopology,
@@ -323,22 +329,28 @@ export function replaced(
   return next(topology, { members });
 }
 
-/** 21 bits, as many as a node has in its dots. */
+/** Maximum node number, which has 21 bits in a dot. */
 const NUMBER_MAX = 2 ** 21 - 1;
 
-/** The same once more, so that its voters are named anew (withVoters). */
+/**
+ * Returns the unchanged topology with the next epoch, so that its voters are chosen again
+ * (withVoters).
+ */
 export function renewed(topology: AgreedTopology): AgreedTopology {
   return next(topology, {});
 }
 
-/** Gives a member another share of the slots, whatever its configuration says. */
+/** Sets a member's capacity, overriding its configuration. */
 export function resized(topology: AgreedTopology, id: NodeId, capacity: number): AgreedTopology {
   const known = topology.members.find((member) => member.id === id);
   const configuredCapacity = known?.configuredCapacity ?? known?.capacity;
   return changed(topology, id, { capacity, configuredCapacity });
 }
 
-/** The same topology with another state of one member. Throws BAD_OPTION. */
+/**
+ * Returns the next topology with a changed membership, capacity or addresses of one member. Throws
+ * BAD_OPTION.
+ */
 export function changed(
   topology: AgreedTopology,
   id: NodeId,
@@ -376,10 +388,13 @@ export function withVoters(
   return { ...topology, voters };
 }
 
-/** Far beyond what the lost voters may still have decided. */
+/** Epoch jump on recovery, far beyond any epoch that the lost voters may still have decided. */
 const RECOVERY_EPOCHS = 1_000_000;
 
-/** The topology without these members, for a cluster that has lost most of its voters. */
+/**
+ * Returns the recovery topology, in which these members are lost, for a cluster that has lost a
+ * majority of its voters.
+ */
 export function recovered(topology: AgreedTopology, lost: ReadonlySet<NodeId>): AgreedTopology {
   const members = topology.members.map((member) => {
     return lost.has(member.id) ? withMembership(member, 'lost') : member;
@@ -389,9 +404,10 @@ export function recovered(topology: AgreedTopology, lost: ReadonlySet<NodeId>): 
 }
 
 /**
- * The topology with a last incarnation for each lost member, which nobody can ask: one that it has
- * certainly not reached. The cluster agrees on it once: if each flush took one by the clock of its
- * node, a flush could cover less than an earlier one, and replicas would forget what they knew.
+ * Sets the last incarnation of each lost member, which cannot be queried, to a value that it has
+ * certainly not reached. The cluster agrees on the value once. If each flush derived it from its
+ * node's clock, a flush could cover less than an earlier one, and replicas would forget what they
+ * knew.
  */
 export function withLastOfLost(topology: AgreedTopology, beyond: number): AgreedTopology {
   const members = topology.members.map((member) => {
@@ -417,8 +433,9 @@ function next(topology: AgreedTopology, change: Partial<AgreedTopology>): Agreed
 }
 
 /**
- * The same topology for another number of nodes; machines and members follow. `topology` itself if
- * it does not want what the decision was made for: another node has decided, or an operator.
+ * Returns the next topology with a new wanted node count, which machines and members then follow.
+ * Returns `topology` itself if its count is not `from`, because another node or an operator has
+ * changed it.
  */
 export function withWanted(
   topology: AgreedTopology,
@@ -427,7 +444,10 @@ export function withWanted(
   return topology.wanted === from ? next(topology, { wanted: to }) : topology;
 }
 
-/** The same topology in which a member leaves; itself if no more members stay than are wanted. */
+/**
+ * Returns the next topology in which a member leaves, or `topology` itself if there are no more
+ * staying members than wanted.
+ */
 export function withOneLess(topology: AgreedTopology, id: NodeId): AgreedTopology {
   const staying = topology.members.filter(isStaying);
   const isWanted = staying.length <= (topology.wanted ?? staying.length);
@@ -435,7 +455,7 @@ export function withOneLess(topology: AgreedTopology, id: NodeId): AgreedTopolog
   return changed(topology, id, { membership: 'leaving' });
 }
 
-/** The same topology with other users: `topology` itself if they are as they were. */
+/** Returns the next topology with changed users, or `topology` itself if they are unchanged. */
 export function withUsers(
   topology: AgreedTopology,
   change: (users: readonly UserRecord[]) => readonly UserRecord[],
@@ -445,7 +465,10 @@ export function withUsers(
   return isSame(changed, users) ? topology : next(topology, { users: changed });
 }
 
-/** The same topology with other libraries of functions, or itself. */
+/**
+ * Returns the next topology with changed function libraries, or `topology` itself if they are
+ * unchanged.
+ */
 export function withLibraries(
   topology: AgreedTopology,
   change: (libraries: readonly string[]) => readonly string[],
@@ -460,8 +483,8 @@ function isSame(list: readonly unknown[], other: readonly unknown[]): boolean {
 }
 
 /**
- * How many nodes are wanted after an operator has let one join or leave, or has cancelled it.
- * Otherwise the scaler would undo it. A lost member is to be replaced.
+ * Returns the wanted node count after an operator's join, leave or cancellation, so that the
+ * autoscaler does not undo it. A lost member does not change the count, so that it is replaced.
  */
 function wantedWith(
   { members: before, wanted }: AgreedTopology,

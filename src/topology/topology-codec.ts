@@ -1,12 +1,12 @@
-// A topology as text, in JSON: as it travels between nodes and stands in the file `identity`. Lists
-// with an entry for each slot are written as runs, so a topology of 100 members takes about 50 KB.
+// The JSON encoding of a topology, used between nodes and in the file `identity`. Per-slot lists
+// are run-length encoded, so a topology of 100 members takes about 50 KB.
 //
-//   owners, next   [member, slots, member, slots, …]
-//   stages         the same with the stage of each slot
-//   users          [{ name, rules }, …], without rules after the user was deleted
-//   libraries      [text, …], one character for each byte
+//   owners, next   [member, slot count, member, slot count, …]
+//   stages         [stage, slot count, stage, slot count, …]
+//   users          [{ name, rules }, …]; a deleted user has no rules
+//   libraries      [text, …], one character per byte
 //
-// A later release may add fields, which this one ignores.
+// Unknown fields are ignored, because a later release may add fields.
 
 import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
@@ -39,7 +39,7 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
   return Buffer.from(text);
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes and validates a topology. Throws BAD_BYTES. */
 export function decodeTopology(bytes: Buffer): AgreedTopology {
   const json = parsed(bytes);
   if (json.format !== FORMAT) throw badBytes(`topology format ${json.format}`);

@@ -1,13 +1,13 @@
-// The topology: the members of the cluster, and which of them own each slot. It is one value with a
-// number, its epoch, and the same on every node that has taken that epoch.
+// The topology: the members of the cluster and the owner of each slot. It is a single value,
+// numbered by its epoch, and identical on every node that has applied that epoch.
 //
-// Members are appended and never removed, so a MemberIndex means the same for ever. The first
-// topology follows from the configured list of members; each later one is decided by the voters
-// that the one before names (consensus/).
+// Members are appended and never removed, so a MemberIndex is stable forever. The first topology is
+// derived from the configured member list; each later topology is decided by the voters that the
+// previous one names (consensus/).
 //
-// While members join or leave, slots move from one layout to another, each in three steps. A slot
-// takes a step only after all nodes that hold it have taken the step before, so reads of one step
-// need to meet only the writes of the same step and of its neighbours:
+// When members join or leave, each slot migrates from the old layout to the next in three steps. A
+// slot advances only after all its replicas have applied the previous step, so the reads of one
+// stage only need to overlap with the writes of the same and the adjacent stages:
 //
 //   stage        reads and coordinates    writes need
 //   0 resting    R of the old primaries   W of the old primaries
@@ -46,8 +46,9 @@ import { type Member, ownersIn } from '../ring/ring.ts';
 import { copiesOf, type KeyspaceCopies } from './keyspace-copies.ts';
 
 /**
- * `in`: it owns slots, or will. `leaving`: its slots move to others. `gone`: it has left. `lost`:
- * an operator has declared it dead, and nobody listens to it any more.
+ * The states of a member. `in`: it owns slots, or will. `leaving`: its slots are migrating to other
+ * members. `gone`: it has left. `lost`: an operator has declared it dead, and its messages are
+ * ignored.
  */
 export const MEMBERSHIPS = ['in', 'leaving', 'gone', 'lost'] as const;
 
@@ -59,33 +60,31 @@ export interface ClusterMember extends Member {
   readonly clientAddress: Address;
   readonly httpAddress: Address;
   readonly peerAddress: Address;
-  /** Its number in dots and hints; by default it follows from the id. */
+  /** The node number used in dots and hints. By default it is derived from the id. */
   readonly number?: number | undefined;
-  /** By default `in`. */
+  /** The member's state; `in` by default. */
   readonly membership?: Membership | undefined;
-  /**
-   * Of a member that is gone or lost: all that it has written, it wrote in this incarnation or
-   * before.
-   */
+  /** For a gone or lost member, the highest incarnation in which it can have written. */
   readonly lastIncarnation?: number | undefined;
   /**
-   * Of a member that was down while slots moved: until it has taken this epoch, nobody waits for
-   * it or takes its requests. Slots that it holds do not go on before the mark is removed.
+   * The epoch in which the member was marked as down during a migration. Until it has applied this
+   * epoch, other nodes neither wait for it nor accept its requests. Its slots do not advance until
+   * the mark is removed.
    */
   readonly awayIn?: number | undefined;
-  /** What its configuration said when an operator gave it the capacity that it has. */
+  /** The configured capacity at the time an operator overrode it. */
   readonly configuredCapacity?: number | undefined;
   /** Of a member with hot slots; see relief.ts. */
   readonly relief?: Relief | undefined;
 }
 
-/** Where a node can be reached. */
+/** The network addresses of a node. */
 export type Addresses = Pick<ClusterMember, 'clientAddress' | 'httpAddress' | 'peerAddress'>;
 
 export interface Relief {
-  /** By how much its capacity counts less, from 0 to 1. */
+  /** The fraction by which the member's capacity is reduced, from 0 to 1. */
   readonly share: number;
-  /** The hot slots, which it should keep. */
+  /** The hot slots, which should stay on the member. */
   readonly slots: readonly number[];
 }
 
@@ -94,10 +93,10 @@ export const FILLING = 1;
 export const SWITCHING = 2;
 export const ARRIVED = 3;
 
-/** Who owns the slots, as indices in the list of members. */
+/** The owner of each slot, as an index in the member list. */
 export interface Placement {
   readonly owners: Uint16Array;
-  /** The owners to which slots move, with the stage of each slot, if any do. */
+  /** During a migration, the next owner and the stage of each slot. */
   readonly moving?: Moving | undefined;
 }
 
@@ -106,7 +105,7 @@ export interface Moving {
   readonly stages: Uint8Array;
 }
 
-/** What the voters of one epoch decide for the next. */
+/** The topology as decided by the voters of the previous epoch. */
 export interface AgreedTopology {
   readonly clusterId: ClusterId;
   readonly epoch: number;
@@ -114,25 +113,28 @@ export interface AgreedTopology {
   readonly placement: Placement;
   /** The members that decide the next topology. */
   readonly voters: readonly Voter[];
-  /** As configured when the topology was decided. */
+  /** The replication factors that were configured when the topology was decided. */
   readonly copies?: readonly KeyspaceCopies[] | undefined;
-  /** How many nodes there should be; undefined if their number does not follow the traffic. */
+  /** The wanted node count; undefined if autoscaling is off. */
   readonly wanted?: number | undefined;
-  /** Users of clients, as far as the cluster has decided about them. */
+  /** The ACL users that the cluster has decided on. */
   readonly users?: readonly UserRecord[] | undefined;
-  /** Libraries of functions (FUNCTION LOAD) as they were sent, one character for each byte. */
+  /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
 }
 
 export interface Voter {
   readonly member: MemberIndex;
-  /** Tells its directory from others (consensus/acceptor.ts); 0 in the first epoch. */
+  /** The voter's acceptor disk id (consensus/acceptor.ts); 0 in the first epoch. */
   readonly birth: number;
 }
 
-/** Without placement and voters in the first epoch, which follows from the configuration. */
+/**
+ * A topology with the configured keyspaces. The first epoch is derived from the configuration and
+ * has no placement or voters yet.
+ */
 export interface Topology extends Omit<AgreedTopology, 'placement' | 'voters'> {
-  /** As configured on this node, which must be the same on every node. */
+  /** The keyspaces configured on this node, which must be the same on every node. */
   readonly keyspaces: readonly Keyspace[];
   readonly placement?: Placement | undefined;
   readonly voters?: readonly Voter[] | undefined;
@@ -149,7 +151,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly epoch: number;
   readonly members: readonly ClusterMember[];
   readonly configured: readonly Keyspace[];
-  /** The configured keyspaces, with N, R and W limited to what the present owners can serve. */
+  /** The configured keyspaces, with N, R and W capped to what the current owners can serve. */
   readonly keyspaces: readonly Keyspace[];
   readonly placement: Placement;
   readonly voters: readonly Voter[];
@@ -157,29 +159,31 @@ export class PlacedTopology implements AgreedTopology {
   readonly copies: readonly KeyspaceCopies[];
   readonly users: readonly UserRecord[];
   readonly libraries: readonly string[];
-  /** The members that have slots, on either side of a move. */
+  /** The members that own slots, before or after the current migration. */
   readonly slotHolders: readonly MemberIndex[];
   /** Number of slots owned by each member, whether it is alive or not. */
   readonly slotCounts: readonly number[];
-  /** All slots, in spans with the same stage and the same owners on both sides of a move. */
+  /** All slots, grouped into spans with the same stage, old owner and next owner. */
   readonly spans: readonly SlotSpan[];
   readonly #layout: Layout;
   readonly #next: Layout | undefined;
   readonly #stages: Uint8Array | undefined;
-  /** See ledSince(). */
+  /** The value of ledSince() for each slot. */
   readonly #ledSince: Uint32Array | undefined;
   readonly #away: Members;
-  /** See heldBy(); by keyspace, then by member. Twins share their list. */
+  /**
+   * Cache for heldBy(), by keyspace and member. Keyspaces with identical placement share an entry.
+   */
   readonly #held: SlotSet[][] = [];
-  /** Slots with the same primaries on both sides share the array of their holders. */
+  /** Cache for holders(). Slots with the same old and next primaries share one array. */
   readonly #holders = new Map<Members, Map<Members, Members>>();
 
   /**
    * Throws PLACEMENT_IMPOSSIBLE if the members cannot form a ring, and LEVEL_IMPOSSIBLE if the
-   * copies of a keyspace cannot meet its consistency level.
+   * replicas of a keyspace cannot meet its consistency level.
    *
-   * `before` is one that the node has followed: most steps of a move change no owner, so that the
-   * preference lists need not be computed again.
+   * `before` is the node's previous topology. Most migration steps change no owner, so its
+   * preference lists can be reused.
    */
   constructor(topology: Topology, before?: PlacedTopology) {
     const { clusterId, epoch, keyspaces, placement } = topology;
@@ -221,13 +225,15 @@ export class PlacedTopology implements AgreedTopology {
     this.slotCounts = slotCounts;
   }
 
-  /** As limited for the primaries of `slot`. Throws NO_SUCH_KEYSPACE. */
+  /**
+   * Returns a keyspace with N, R and W capped for the primaries of `slot`. Throws NO_SUCH_KEYSPACE.
+   */
   keyspace(number: KeyspaceNumber, slot?: Slot): Keyspace {
     const layout = slot === undefined ? this.#layout : this.#readLayout(slot);
     return layout.keyspace(number);
   }
 
-  /** The members that coordinate requests of the slot and answer its reads. */
+  /** Returns the members that coordinate the slot's requests and serve its reads. */
   primaries(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
     return this.#readLayout(slot).tableOf(keyspace).primaries(slot);
   }
@@ -245,8 +251,9 @@ export class PlacedTopology implements AgreedTopology {
   }
 
   /**
-   * The epoch since which a slot that moves has had its primaries, as far as this node has followed
-   * the move; 0 if it had them before. A plan that is cancelled leaves each slot with those it has.
+   * Returns the epoch since which a migrating slot has had its current primaries, as far as this
+   * node has observed; 0 if it had them before the migration. Cancelling a plan does not change a
+   * slot's current primaries.
    */
   ledSince(slot: Slot): number {
     return this.#ledSince?.[slot] ?? 0;
@@ -266,13 +273,16 @@ export class PlacedTopology implements AgreedTopology {
     return since;
   }
 
-  /** Whether others do not wait for the member, so that slots which it does not hold can move. */
+  /**
+   * Returns whether the member is marked as down, so that slots which it does not hold can migrate
+   * without it.
+   */
   isAway(member: MemberIndex): boolean {
     const known = this.members[member];
     return known?.awayIn !== undefined && isPresent(known);
   }
 
-  /** Members that are away, and without which the slot cannot go on to its next primaries. */
+  /** Returns the members marked as down that block the slot's migration. */
   holdingUp(slot: Slot): readonly MemberIndex[] {
     if (this.#away.length === 0 || this.#next === undefined) return NOBODY;
     const involved = this.configured.flatMap((keyspace) => {
@@ -282,14 +292,17 @@ export class PlacedTopology implements AgreedTopology {
     return this.#away.filter((member) => involved.includes(member));
   }
 
-  /** The other side of a move: the keyspace as limited there, and its primaries of the slot. */
+  /**
+   * Returns the slot's primaries and the capped keyspace on the other side of its migration, if it
+   * is migrating.
+   */
   otherSide(keyspace: Keyspace, slot: Slot): OtherSide | undefined {
     return this.#otherLayout(slot)?.sideOf(keyspace, slot);
   }
 
   /**
-   * The members that must get the writes of the slot: its primaries, on both sides of a move. The
-   * list is that of primaries() itself only if both sides have the same members.
+   * Returns the natural and pending replicas of the slot, which must all receive its writes. The
+   * result is the same array as primaries() only if there is no other side with different members.
    */
   holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
     const primaries = this.primaries(keyspace, slot);
@@ -310,7 +323,7 @@ export class PlacedTopology implements AgreedTopology {
     return holders;
   }
 
-  /** The first keyspace whose copies have the same holders in every slot. */
+  /** Returns the first keyspace that has the same replicas as this keyspace in every slot. */
   twinOf(number: KeyspaceNumber): KeyspaceNumber {
     const own = this.keyspace(number);
     const twin = this.keyspaces.find((each) => {
@@ -319,12 +332,12 @@ export class PlacedTopology implements AgreedTopology {
     return twin?.number ?? number;
   }
 
-  /** As ClusterView.slotsWhere(). */
+  /** Returns the slots that match a predicate; see ClusterView.slotsWhere(). */
   slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet {
     return SlotSet.ofSpans(this.spans.filter(({ fromSlot }) => isMeant(fromSlot)));
   }
 
-  /** The slots among whose holders the member is. */
+  /** Returns the slots of which the member is a natural or pending replica. */
   heldBy(keyspace: Keyspace, member: MemberIndex): SlotSet {
     const { number } = keyspace;
     const held = (this.#held[number] ??= this.#held[this.twinOf(number)] ??= []);
@@ -332,7 +345,7 @@ export class PlacedTopology implements AgreedTopology {
     return held[member];
   }
 
-  /** By which slots are served at the moment: one, or two while slots move. */
+  /** The active layouts: one, or two during a migration. */
   get layouts(): readonly Layout[] {
     return this.#next === undefined ? [this.#layout] : [this.#layout, this.#next];
   }
@@ -348,15 +361,20 @@ export class PlacedTopology implements AgreedTopology {
   }
 }
 
-/** The primaries and fallbacks of all slots that follow from one list of owners. */
+/** The primaries and fallbacks of all slots, derived from one list of owners. */
 export class Layout {
   readonly owners: Uint16Array;
-  /** With N, R and W limited to what these owners can serve. */
+  /** The keyspaces, with N, R and W capped to what these owners can serve. */
   readonly keyspaces: readonly Keyspace[];
-  /** By keyspace number. Keyspaces with the same number of copies share a table. */
+  /**
+   * Preference tables by keyspace number. Keyspaces with the same replication factor share a table.
+   */
   readonly #tables: PreferenceTable[] = [];
   readonly #byNumber: Keyspace[] = [];
-  /** By keyspace number, then by primaries: each write of a slot that moves asks for one. */
+  /**
+   * Cache for sideOf(), by keyspace number and primaries, because every write to a migrating slot
+   * calls it.
+   */
   readonly #sides: Map<readonly MemberIndex[], OtherSide>[] = [];
   readonly #configured: readonly Keyspace[];
   /** The members that own slots, by index. */
@@ -386,7 +404,7 @@ export class Layout {
     }
   }
 
-  /** Whether a layout of these members, owners and keyspaces would be the same. */
+  /** Returns whether these members, owners and keyspaces would produce this layout. */
   isOf(
     members: readonly ClusterMember[],
     owners: Uint16Array,
@@ -396,12 +414,12 @@ export class Layout {
     return [...this.#owning].every(([index, member]) => isSamePlace(members[index], member));
   }
 
-  /** Throws NO_SUCH_KEYSPACE. */
+  /** Returns the capped keyspace. Throws NO_SUCH_KEYSPACE. */
   keyspace(number: KeyspaceNumber): Keyspace {
     return this.#byNumber[number] ?? keyspaceNumbered(this.keyspaces, number);
   }
 
-  /** The keyspace as limited here, with the primaries of the slot. */
+  /** Returns the capped keyspace and the slot's primaries in this layout. */
   sideOf({ number }: Keyspace, slot: Slot): OtherSide {
     const primaries = (this.#tables[number] as PreferenceTable).primaries(slot);
     const sides = this.#sides[number] as Map<readonly MemberIndex[], OtherSide>;
@@ -417,7 +435,7 @@ export class Layout {
     return this.#tables[number] as PreferenceTable;
   }
 
-  /** The distinct preference lists, which are far fewer than the slots. */
+  /** Returns the distinct preference lists, which are far fewer than the slots. */
   listsOf(keyspace: Keyspace): readonly PreferenceList[] {
     return this.tableOf(keyspace).lists;
   }
@@ -431,14 +449,14 @@ function bytesOf({ buffer, byteOffset, byteLength }: Uint16Array): Uint8Array {
   return new Uint8Array(buffer, byteOffset, byteLength);
 }
 
-/** Whether the member has the same place in a ring as the other one. */
+/** Returns whether two members have the same id, capacity and location. */
 function isSamePlace(member: ClusterMember | undefined, other: ClusterMember): boolean {
   if (member?.id !== other.id || member.capacity !== other.capacity) return false;
   const { dataCenter, host, rack } = member;
   return dataCenter === other.dataCenter && host === other.host && rack === other.rack;
 }
 
-/** The keyspaces with N, R and W limited to what these members can serve. */
+/** Returns the keyspaces with N, R and W capped to what these members can serve. */
 function keyspacesFor(
   members: readonly ClusterMember[],
   configured: readonly Keyspace[],
@@ -453,7 +471,10 @@ function keyspacesFor(
   return keyspaces;
 }
 
-/** The copies for which slots are balanced: of the keyspace that puts the most load on nodes. */
+/**
+ * Returns the replication factor for which slots are balanced: the highest of any keyspace, because
+ * it puts the most load on nodes.
+ */
 export function balancedCopies(keyspaces: readonly Keyspace[]): Replication {
   const most = keyspaces.reduce((a, b) => (b.n > a.n ? b : a));
   return most.copies ?? most.n;
@@ -471,12 +492,12 @@ export function numberOf({ id, number }: ClusterMember): number {
   return number ?? nodeNumberOf(id);
 }
 
-/** The 21 bits that identify a node in its dots. 0 is reserved for "no node". */
+/** Returns the 21-bit number that identifies a node in its dots. 0 is reserved for "no node". */
 export function nodeNumberOf(id: NodeId): number {
   return crc32(Buffer.from(id, 'latin1')) & NODE_NUMBER_MAX || 1;
 }
 
-/** Whether the node takes part: it has neither left nor been declared lost. */
+/** Returns whether the node is a current member: it has neither left nor been declared lost. */
 export function isPresent({ membership = 'in' }: ClusterMember): boolean {
   return membership === 'in' || membership === 'leaving';
 }
@@ -498,9 +519,9 @@ function refuseTwins(members: readonly ClusterMember[]): void {
 }
 
 /**
- * At most five members that decide the next topology, an odd number: as far as possible each in a
- * data center, a rack and on a host of its own, so that no single failure takes a majority. Members
- * that leave take the places for which too few others are able.
+ * Chooses the voters for the next topology: an odd number, at most five. They are spread over data
+ * centers, racks and hosts as far as possible, so that no single failure takes out a majority.
+ * Leaving members are chosen only if too few others are eligible.
  */
 export function votersAmong(
   members: readonly ClusterMember[],

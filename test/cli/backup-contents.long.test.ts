@@ -1,5 +1,5 @@
-// What a backup holds besides keys, what a restore says about all that it cannot bring back, and
-// which backups `--keep` removes. Two real clusters of one node each.
+// Tests what a backup contains besides keys, how a restore reports what it cannot restore, and
+// which backups `--keep` removes. Uses two real single-node clusters.
 
 import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
 import { chmod, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -10,7 +10,7 @@ import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fi
 import { PATIENT } from '../support/load.ts';
 
 const CARTS = '[[keyspaces]]\nnumber = 20\nname = "carts"\nn = 1\n';
-/** Not UTF-8, like the key pattern of the user. */
+/** The library contains invalid UTF-8, as does the user's key pattern. */
 const LIBRARY = Buffer.from(
   '#!lua name=shop\nredis.register_function("price", function() return "\xe4" end)',
   'latin1',
@@ -40,7 +40,7 @@ async function putSiblings({ httpUrl }: RunningNode, values: readonly string[]):
     equal((await fetch(url, { method: 'PUT', body, headers })).status, 204);
 }
 
-test('a backup and its restore into another cluster', async (t) => {
+test('a backup is restored into another cluster', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
   t.after(() => rm(directory, { recursive: true }));
   const start = async (configuration: string) => {
@@ -63,7 +63,7 @@ test('a backup and its restore into another cluster', async (t) => {
   const manifest = (number: number) => join(directory, `backup-000${number}.json`);
   const backups = async () => (await readdir(directory)).filter((name) => /^backup-/.test(name));
 
-  await t.test('it is private, and prints no password hash', async () => {
+  await t.test('a backup is private and prints no password hash', async () => {
     await chmod(directory, 0o755);
     const { stdout } = await succeed(source, 'backup', directory, '--json');
     deepEqual([JSON.parse(stdout).users, JSON.parse(stdout).libraries], [['shop'], ['shop']]);
@@ -73,14 +73,14 @@ test('a backup and its restore into another cluster', async (t) => {
     }
   });
 
-  await t.test('siblings are not dropped unasked', async () => {
+  await t.test('siblings are not dropped without --drop-siblings', async () => {
     const { code, stderr } = await run(target, 'restore', directory);
     equal(code, 2);
     match(stderr, /"carts" has the conflict rule latest.* 2 siblings of 1 keys \(ann\)/);
     equal(await to.send('GET', 'order'), null);
   });
 
-  await t.test('users and functions come back, and what does not is named', async () => {
+  await t.test('users and functions are restored, and omissions are listed', async () => {
     equal(await to.send('ACL', 'SETUSER', 'shop', 'off'), 'OK');
     const { code, stdout, stderr } = await run(target, 'restore', directory, '--drop-siblings');
     equal(code, 6);
@@ -97,21 +97,21 @@ test('a backup and its restore into another cluster', async (t) => {
     equal((await fetch(`${target.httpUrl}/v1/definitions`, { headers })).status, 403);
   });
 
-  await t.test('changed definitions are damage', async () => {
+  await t.test('modified definitions are reported as corruption', async () => {
     const text = await readFile(manifest(1), 'utf8');
     await writeFile(manifest(1), text.replace('+get', '+del'));
     match((await run(target, 'restore', directory, '--check')).stderr, /CORRUPTION: backup-0001/);
     await writeFile(manifest(1), text);
   });
 
-  await t.test('a backup does not build on a damaged file', async () => {
+  await t.test('an incremental backup does not reuse a corrupt file', async () => {
     await writeFile(join(directory, 'slots-000001.kvslots'), 'rotten');
     match((await succeed(source, 'backup', directory, '--keep', '1')).stderr, /fetched again/);
     deepEqual(await backups(), ['backup-0002.json']);
   });
 
   await t.test(
-    '--keep spares a backup of the previous release unless it is proven own',
+    '--keep spares an old-format backup unless it is provably from this cluster',
     async () => {
       const { clusterId } = (await (await fetch(`${target.httpUrl}/v1/status`)).json()) as {
         clusterId: string;
@@ -147,7 +147,7 @@ test('a backup and its restore into another cluster', async (t) => {
     },
   );
 
-  await t.test('a restore says that it has changed the password of default', async () => {
+  await t.test("a restore reports changing the default user's password", async () => {
     const other = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
     t.after(() => rm(other, { recursive: true }));
     equal(await from.send('ACL', 'SETUSER', 'default', '>former'), 'OK');

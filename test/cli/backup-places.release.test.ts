@@ -1,5 +1,5 @@
-// `kvorum backup` and `kvorum restore` of counters, in a keyspace with local quorums over two data
-// centers: what one of them counted is in the backup that a node of the other one makes.
+// Tests `kvorum backup` and `kvorum restore` of counters in a keyspace with local quorums across
+// two data centers. A backup taken in one data center includes the increments made in the other.
 
 import { equal, match } from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -60,7 +60,7 @@ async function add(cluster: RunningCluster, node: number, by: (counter: number) 
   redis.close();
 }
 
-/** What one data center has written reaches the other one a little later. */
+/** Polls the counters, because writes reach the other data center asynchronously. */
 async function hasCounted(cluster: RunningCluster, node: number, more: number): Promise<void> {
   const redis = await cluster.connect(node, PATIENT);
   const keys = Array.from({ length: COUNTERS }, (_, counter) => `counter-${counter}`);

@@ -50,7 +50,7 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
     );
     ok(report.keyspaces[0].keys >= (KEYS * 9) / 10);
 
-    await t.test('another one fetches only what has changed', async () => {
+    await t.test('the next backup fetches only what has changed', async () => {
       const url = ['--url', (cluster.nodes[1] as RunningNode).httpUrl];
       jsonOf(await runKvorum(['backup', directory, '--json', ...url]));
       equal(await redis.send('SET', 'late', 'yes'), 'OK');
@@ -85,7 +85,7 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
     const { siblings } = (await cart.json()) as { siblings: { value: string }[] };
     deepEqual(siblings.map(({ value }) => value).sort(), ['milk', 'tea']);
 
-    await t.test('keys that are there are not touched without being asked', async () => {
+    await t.test('existing keys are only overwritten with --replace', async () => {
       equal(await redis.send('SET', 'key-1', 'changed'), 'OK');
       const refused = await runKvorum(['restore', directory, ...url]);
       equal(refused.code, 2);
@@ -97,7 +97,7 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
     });
 
     await t.test(
-      'a directory of another cluster, or of something else, is left alone',
+      'a backup does not touch a foreign or unrelated directory',
       async () => {
         const names = await readdir(directory);
         const foreign = await runKvorum(['backup', directory, ...url]);
@@ -110,7 +110,7 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
   });
 });
 
-/** Writes new keys, one after the other, until it is ended. */
+/** Writes keys sequentially until `end()` is called. */
 class Load {
   #isOver = false;
   readonly #done: Promise<void>;

@@ -1,6 +1,6 @@
-// Configurations and directories with which a node cannot start. It explains the error with a code
-// and a fix, ends with exit code 1 or 2, and leaves nothing behind. Real processes, because this is
-// what users see.
+// Tests configurations and directories with which a node cannot start. The node reports an error
+// code and a fix, exits with code 1 or 2, and leaves no files behind. The tests use real processes,
+// because that is what users see.
 
 import { equal, match, ok } from 'node:assert/strict';
 import { once } from 'node:events';
@@ -25,8 +25,8 @@ interface Refusal {
 }
 
 /**
- * Checks that nothing is on standard output, that the error says what to do, and that the exit code
- * is right for scripts.
+ * Asserts that standard output is empty, that the error suggests a fix, and that the exit code is
+ * as expected.
  */
 function refuses(result: CommandResult, { code, exitCode, says }: Refusal): void {
   equal(result.code, exitCode, result.stderr);
@@ -65,7 +65,7 @@ for (const [door, offset] of [
   });
 }
 
-test('the data directory belongs to another node, which uses it or has stopped', async (t) => {
+test('the data directory belongs to another running or stopped node', async (t) => {
   const cluster = await startCluster({ nodes: 1, owner: t });
   const [node] = cluster.nodes;
   const port = await freePorts(1);
@@ -86,10 +86,10 @@ test('the data directory belongs to another node, which uses it or has stopped',
   const foreign = /belongs to cluster .*\n.* add --cluster-name kvorum, /;
   const refusal = { code: 'FOREIGN_DIRECTORY', exitCode: 1, says: foreign } as const;
   refuses(await runKvorum(stranger), refusal);
-  await cluster.restart(0); // it was not harmed
+  await cluster.restart(0); // the directory is intact
 });
 
-test('the data directory cannot be written', async (t) => {
+test('the data directory is not writable', async (t) => {
   const directory = await scratch(t);
   await writeFile(join(directory, 'file'), '');
   const data = join(directory, 'file', 'n1');
@@ -98,8 +98,8 @@ test('the data directory cannot be written', async (t) => {
   refuses(result, { code: 'IO_ERROR', exitCode: 1, says: /file\/n1/ });
 });
 
-// node-config.test.ts and config-file.test.ts have what else can be wrong with settings.
-test('a configuration file that makes no sense', async (t) => {
+// node-config.test.ts and config-file.test.ts cover the other invalid settings.
+test('an invalid configuration file is rejected', async (t) => {
   const directory = await scratch(t);
   const file = join(directory, 'kvorum.toml');
   await writeFile(file, `lisen = "${addressOf(await freePorts(1))}"`);
@@ -116,7 +116,7 @@ test('a configuration file that makes no sense', async (t) => {
   refuses(missing, { code: 'IO_ERROR', exitCode: 1, says: /none\.toml/ });
 });
 
-test('flags that make no sense', async (t) => {
+test('invalid flags are rejected', async (t) => {
   const cwd = await scratch(t);
   const listen = addressOf(await freePorts(1));
   const badFlags: readonly (readonly [args: readonly string[], says: RegExp])[] = [
@@ -130,7 +130,7 @@ test('flags that make no sense', async (t) => {
   equal((await readdir(cwd)).join(), '', 'nothing was written');
 });
 
-test('a misspelt variable', async (t) => {
+test('a misspelled environment variable is rejected', async (t) => {
   const cwd = await scratch(t);
   const start = ['start', '--listen', addressOf(await freePorts(1))];
   const result = await runKvorum(start, { cwd, env: { KVORUM_NODEID: 'n1' } });
@@ -138,7 +138,7 @@ test('a misspelt variable', async (t) => {
   refuses(result, { code: 'BAD_OPTION', exitCode: 2, says });
 });
 
-test('kvorum dev: a port in use, and a directory of a cluster of another size', async (t) => {
+test('kvorum dev rejects invalid options and a port that is in use', async (t) => {
   const directory = await scratch(t);
   const port = await freePorts(3);
   const dev = ['dev', '--port', String(port), '--data', directory];

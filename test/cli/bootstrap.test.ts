@@ -28,7 +28,7 @@ function node(
   onOutput?: (kill: (signal: NodeJS.Signals) => void) => void,
 ) {
   return new Promise<Ended>((resolve) => {
-    // Should a script install packages after all, it asks no registry.
+    // Keeps npm offline in case a script unexpectedly installs packages.
     const env = { ...process.env, npm_config_offline: 'true' };
     const child = spawn(process.execPath, args, { env, stdio: ['ignore', 'pipe', 'pipe'] });
     let stdout = '';
@@ -57,7 +57,7 @@ async function withDirectory(body: (directory: string) => Promise<void>): Promis
   }
 }
 
-test('a program gets its arguments, and its exit code comes back', () =>
+test('arguments and the exit code are forwarded', () =>
   withDirectory(async (directory) => {
     const file = join(directory, 'program.ts');
     await writeFile(
@@ -69,13 +69,13 @@ test('a program gets its arguments, and its exit code comes back', () =>
     equal(code, 3);
   }));
 
-test('a program that is not there is named', async () => {
+test('a missing program is reported by name', async () => {
   const { code, stderr } = await node([join(BIN, 'run.js'), '/no/such.ts']);
   equal(stderr, 'There is no /no/such.ts\n');
   equal(code, 2);
 });
 
-test('a child gets the signals, and this process ends like the child', async () => {
+test('signals are forwarded, and the parent exits the same way as its child', async () => {
   const child = (program: string) =>
     script(`import { endAs, runChild } from '${SCRIPTS}/child.js';
       endAs(await runChild(process.execPath, ['-e', ${JSON.stringify(program)}]));`);
@@ -88,7 +88,7 @@ test('a child gets the signals, and this process ends like the child', async () 
 
 const FIRST = ['unshare', '--pid', '--fork', '--mount-proc', '--kill-child'];
 
-test('process 1 ends as its child does', requires('process namespaces'), () => {
+test('process 1 exits like its child', requires('process namespaces'), () => {
   const program = script(`import { endAs, runChild } from '${SCRIPTS}/child.js';
     const killed = 'process.kill(process.pid, "SIGKILL")';
     endAs(await runChild(process.execPath, ['-e', killed]));
@@ -97,7 +97,7 @@ test('process 1 ends as its child does', requires('process namespaces'), () => {
   equal(spawnSync(command, args).status, 128 + 9);
 });
 
-test('process 1 ends by SIGTERM before its program listens', requires('process namespaces'), () => {
+test('process 1 exits on SIGTERM during startup', requires('process namespaces'), () => {
   const program = script(`import { hearSignalsAsFirst } from '${BIN}/parent.js';
     import { spawn } from 'node:child_process';
     hearSignalsAsFirst();
@@ -107,7 +107,7 @@ test('process 1 ends by SIGTERM before its program listens', requires('process n
   equal(spawnSync(command, args).status, 128 + 15);
 });
 
-test('a process stops normally when its parent has ended', () =>
+test('a process shuts down cleanly when its parent exits', () =>
   withDirectory(async (directory) => {
     const file = join(directory, 'program.js');
     await writeFile(
@@ -132,12 +132,12 @@ test('a process stops normally when its parent has ended', () =>
     for (const { stdout } of await Promise.all(ended)) equal(stdout, 'up\nstopped\n');
   }));
 
-test('two set-ups exclude each other, and a dead one is no obstacle', () =>
+test('setups are mutually exclusive, and a stale lock is ignored', () =>
   withDirectory(async (directory) => {
     const dead = 2 ** 30; // larger than any process id
     await mkdir(join(directory, 'setup-lock'));
     await writeFile(join(directory, 'setup-lock', 'pid'), String(dead));
-    // Each process fails if it finds the file of the other one.
+    // Each process fails if it finds another process's marker file.
     const both = script(`import { withSetupLock } from '${SCRIPTS}/setup-lock.js';
       import { rmSync, writeFileSync } from 'node:fs';
       const inside = '${directory}/inside';
@@ -154,7 +154,7 @@ test('two set-ups exclude each other, and a dead one is no obstacle', () =>
     deepEqual(await readdir(directory), []);
   }));
 
-test('an image without tools is not reinstalled, and says which Node.js it needs', () =>
+test('an image without dev tools is not reinstalled, and reports the required Node.js', () =>
   withDirectory(async (directory) => {
     await cp(BIN, join(directory, 'bin'), { recursive: true });
     await cp(SCRIPTS, join(directory, 'scripts'), { recursive: true });

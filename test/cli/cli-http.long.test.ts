@@ -1,5 +1,5 @@
-// The HTTP port of a real node: health, readiness, metrics that a Prometheus server can read, and
-// clear errors for everything else.
+// Tests the HTTP port of a real node: health, readiness, metrics in valid Prometheus format, and
+// clear errors for all other requests.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { once } from 'node:events';
@@ -19,8 +19,8 @@ async function ask(node: RunningNode, path: string, init: RequestInit = {}) {
 }
 
 /**
- * Parses a metrics page: name of a sample with its labels → value. Every line must be valid for
- * Prometheus.
+ * Parses a metrics page into a map from sample name (with labels) to value. Asserts that every line
+ * is valid for Prometheus.
  */
 function samplesIn(page: string): Map<string, number> {
   const samples = new Map<string, number>();
@@ -54,7 +54,7 @@ test('the HTTP port', async (t) => {
     equal((await ask(node, '/readyz?for=deletes')).status, 400);
   });
 
-  await t.test('metrics count what clients did', async () => {
+  await t.test('metrics count client requests', async () => {
     const before = samplesIn((await ask(node, '/metrics')).body);
     const redis = await cluster.connect(0);
     for (const key of ['a', 'b', 'c']) await redis.send('SET', key, 'x');
@@ -80,7 +80,7 @@ test('the HTTP port', async (t) => {
     equal((body.match(/^# TYPE kvorum_/gm) ?? []).length, kvorumFamilies(body).size);
   });
 
-  await t.test('unknown paths are answered in JSON', async () => {
+  await t.test('unknown paths get a JSON error', async () => {
     const cases = [
       ['GET', '/nothing', undefined, 404, 'NO_SUCH_PATH'],
       ['POST', '/metrics', undefined, 405, 'METHOD_NOT_ALLOWED'],
@@ -99,12 +99,12 @@ test('the HTTP port', async (t) => {
     equal((await ask(node, '/metrics', { method: 'POST' })).headers.get('allow'), 'GET, HEAD');
   });
 
-  await t.test('garbage and half requests end only their own connection', async () => {
+  await t.test('garbage and incomplete requests close only their own connection', async () => {
     const garbage = connect(node.httpPort, '127.0.0.1');
     garbage.end('\x16\x03\x01 garbage\r\n\r\n');
     match(await text(garbage), /^HTTP\/1\.1 400 [\s\S]*"code":"BAD_REQUEST"/);
-    // This request is older than the next and outlives it, so the limit for headers ends the next
-    // request, and not the longer limit for whole requests.
+    // This request starts before the next request and outlives it. That proves that the next
+    // request hits the header timeout, not the longer timeout for whole requests.
     const older = connect(node.httpPort, '127.0.0.1');
     const headers = 'Host: localhost\r\nConnection: close\r\nExpect: 100-continue\r\n';
     older.write(`PUT /v1/keyspaces/default/keys/k HTTP/1.1\r\n${headers}Content-Length: 1\r\n\r\n`);
@@ -117,7 +117,7 @@ test('the HTTP port', async (t) => {
     equal((await ask(node, '/healthz')).status, 200);
   });
 
-  await t.test('values in transfer take a bounded amount of memory', async () => {
+  await t.test('in-flight uploads use a bounded amount of memory', async () => {
     const url = `/v1/keyspaces/default/keys/k`;
     const length = `Content-Length: ${16 * 1024 ** 2}`;
     const head = `PUT ${url} HTTP/1.1\r\nHost: localhost\r\n${length}\r\n\r\n`;
@@ -137,10 +137,10 @@ test('the HTTP port', async (t) => {
   });
 });
 
-test('one node of three serves nothing, and says so from the start', async (t) => {
+test('one node of three serves nothing and reports that from startup', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   await Promise.all([0, 1, 2].map((index) => cluster.kill(index)));
-  const restarting = cluster.restart(0); // alone, so it waits for a quorum first
+  const restarting = cluster.restart(0); // the node is alone, so it first waits for a quorum
   const [node] = cluster.nodes as [RunningNode];
   let answer = await untilAnswered(node);
   equal(answer.status, 503);

@@ -1,5 +1,5 @@
-// The command line as users see it: `kvorum dev`, keys written through one node and read through
-// another, exit codes for scripts, and no process left after Ctrl-C.
+// Tests the command line as users see it: `kvorum dev`, keys written through one node and read
+// through another, exit codes for scripts, and cleanup of all processes after Ctrl-C.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
@@ -25,7 +25,10 @@ interface RunningDev {
   stderr(): string;
 }
 
-/** `earlier` has ended: its ports and its data are used again. */
+/**
+ * Starts `kvorum dev`. If `earlier` is given, that run must have exited, and its ports and data are
+ * reused.
+ */
 async function startDev(
   t: TestContext,
   flags: readonly string[] = [],
@@ -37,7 +40,7 @@ async function startDev(
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
   t.after(async () => {
     if (child.exitCode === null && child.signalCode === null) {
-      child.kill('SIGKILL'); // its nodes notice and stop by themselves
+      child.kill('SIGKILL'); // the nodes notice and shut down on their own
       await once(child, 'close');
     }
     await portsAreFree(port);
@@ -75,7 +78,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
   const node = (i: number) => ['--url', `redis://127.0.0.1:${dev.port + i}`];
   const http = ['--url', `http://127.0.0.1:${dev.port + 1_000}`];
 
-  await t.test('prints where everything is, and ready last', () => {
+  await t.test('prints all addresses, then "ready"', () => {
     const text = dev.lines.join('\n');
     for (const i of [0, 1, 2]) {
       match(text, new RegExp(`n${i + 1} +127.0.0.1:${dev.port + i} +http://127.0.0.1:`));
@@ -87,7 +90,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
     equal(dev.stderr(), '');
   });
 
-  await t.test('every node sees every other from the first moment', async () => {
+  await t.test('every node sees all other nodes from the start', async () => {
     for (const i of [0, 1, 2]) {
       const url = `http://127.0.0.1:${dev.port + 1_000 + i}/v1/status`;
       const page = (await (await fetch(url)).json()) as { members: { isAlive: boolean }[] };
@@ -110,7 +113,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
     deepEqual(JSON.parse(json.stdout), { key: 'greeting', isFound: true, value: 'hello' });
   });
 
-  await t.test('a lock is taken once', async () => {
+  await t.test('a lock can only be acquired once', async () => {
     const lock = ['put', 'lock', 'worker', '--if', 'absent', '--ttl', '1m'];
     deepEqual(await runKvorum([...lock, ...node(0)]), ok0('OK\n'));
     const { code, stdout } = await runKvorum([...lock, ...node(1)]);
@@ -131,7 +134,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
     });
   });
 
-  await t.test('--ttl sets an expiry; a malformed one is refused', async () => {
+  await t.test('--ttl sets an expiry; a malformed value is rejected', async () => {
     await runKvorum(['put', 'brief', 'x', '--ttl', '1ms', ...node(0)]);
     equal((await runKvorum(['get', 'brief', ...node(0)])).code, 4);
     const bad = await runKvorum(['put', 'brief', 'x', '--ttl', 'soon', ...node(0)]);
@@ -148,7 +151,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
     deepEqual(JSON.parse(again.stdout), { keys: ['greeting'], deleted: 0 });
   });
 
-  await t.test('keyspaces are listed, described, and apart from each other', async () => {
+  await t.test('keyspaces can be listed and described, and are isolated', async () => {
     const { stdout } = await runKvorum(['keyspace', 'list', ...http]);
     const rows = stdout.trimEnd().split('\n');
     match(rows[1] ?? '', /^ +0 +default +3 +2 +2 +sloppy +latest +fsync$/);
@@ -169,7 +172,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
     deepEqual(await runKvorum(['get', 'both', '--url', `${url}/siblings`]), ok0('there\n'));
   });
 
-  await t.test('status: nodetool’s table, or JSON', async () => {
+  await t.test('status prints a nodetool-style table or JSON', async () => {
     const table = await runKvorum(['status', ...http]);
     equal(table.code, 0, table.stderr);
     const [title, columns, ...lines] = table.stdout.trimEnd().split('\n');
@@ -198,17 +201,17 @@ test('kvorum dev: three nodes, one store', async (t) => {
     deepEqual([...new Set(page.owners.map((row: unknown[]) => row[2]))].sort(), ['n1', 'n2', 'n3']);
   });
 
-  await t.test('one data directory each, and nothing else', async () => {
+  await t.test('creates only one data directory per node', async () => {
     deepEqual(await readdir(dev.directory), ['n1', 'n2', 'n3']);
   });
 
-  await t.test('killed outright, it leaves no orphans', async () => {
+  await t.test('leaves no orphan processes after SIGKILL', async () => {
     await endWith(dev, 'SIGKILL');
     await portsAreFree(dev.port);
   });
 });
 
-test('kvorum dev: a node that dies is reported, the others go on until Ctrl-C', async (t) => {
+test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', async (t) => {
   const dev = await startDev(t, ['--json', '--verbose']);
   const http = `http://127.0.0.1:${dev.port + 1_001}`;
   const events = dev.lines.map((line) => JSON.parse(line));
@@ -242,14 +245,15 @@ test('kvorum dev: a node that dies is reported, the others go on until Ctrl-C', 
   });
   back.kill('SIGTERM');
   await once(back, 'close');
-  // Under npm one Ctrl-C arrives twice. A node that is killed cannot log that it stops.
+  // Under npm, one Ctrl-C delivers two signals. The "stopping" log line proves that a node shut
+  // down cleanly and was not killed.
   dev.process.kill('SIGINT');
   equal(await endWith(dev, 'SIGTERM'), 0);
   for (const name of ['n2', 'n3']) match(dev.stderr(), new RegExp(`"${name}",.*"stopping"`));
   await portsAreFree(dev.port);
 });
 
-test('kvorum dev: another number of nodes keeps the data', async (t) => {
+test('kvorum dev keeps the data when the number of nodes changes', async (t) => {
   const keyOn = (dev: RunningDev, node: number) => {
     return ['greeting', '--url', `redis://127.0.0.1:${dev.port + node}`];
   };
@@ -279,7 +283,7 @@ test('kvorum dev: another number of nodes keeps the data', async (t) => {
   equal(await endWith(again, 'SIGINT'), 0);
 });
 
-test('usage: help teaches, misspelt words are answered with the right one', async () => {
+test('help has examples, and misspelled words get a suggestion', async () => {
   const help = await runKvorum(['--help']);
   equal(help.code, 0);
   for (const word of ['dev', 'start', 'status', 'get', 'put', 'del', 'Exit codes', '124 timeout']) {
@@ -304,7 +308,7 @@ test('usage: help teaches, misspelt words are answered with the right one', asyn
   match(error.fix, /--json/);
 });
 
-test('letters that are not UTF-8 are refused: another key or value would be meant', async () => {
+test('non-UTF-8 arguments are rejected instead of being altered', async () => {
   const url = `--url redis://127.0.0.1:${await freePorts(1)}`;
   const commands = [`put city "$1" ${url}`, `get "$1" ${url}`, `del "$1" ${url}`, 'doctor "$1"'];
   for (const words of commands) {
@@ -316,7 +320,7 @@ test('letters that are not UTF-8 are refused: another key or value would be mean
   }
 });
 
-test('no server gives exit code 1, a server that does not answer 124', async (t) => {
+test('the exit code is 1 without a server and 124 on a timeout', async (t) => {
   const port = await freePorts(1);
   const nobody = await runKvorum(['status', '--url', `http://127.0.0.1:${port}`]);
   equal(nobody.code, 1);

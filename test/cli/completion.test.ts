@@ -1,5 +1,5 @@
-// The scripts of `kvorum completion` in the shells themselves, each asked what it offers at the end
-// of a line.
+// Runs the scripts from `kvorum completion` in the real shells and checks the completions offered
+// at the end of a line.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -10,7 +10,7 @@ import { test } from 'node:test';
 import { runKvorum } from '../support/cluster-fixture.ts';
 import { requires, type Tool, toolPath } from '../support/tools.ts';
 
-/** Commands that print what the shell offers after `line`, one a line. */
+/** Maps each shell to a command that prints its completions for `line`, one per line. */
 const ASK = {
   bash: (script: string, line: string) => `
     source '${script}'
@@ -18,8 +18,9 @@ const ASK = {
     COMP_CWORD=$((\${#COMP_WORDS[@]} - 1))
     _kvorum
     printf '%s\\n' "\${COMPREPLY[@]}"`,
-  // zsh completes only in a terminal, so it gets one of its own, where compadd notes what it adds.
-  // Nothing is typed there: keys that come before the line editor runs are the terminal's to edit.
+  // zsh only completes in a terminal, so it runs in a pseudo-terminal where a compadd wrapper
+  // records the completions. No keys are typed, because the terminal would process input that
+  // arrives before the line editor starts.
   zsh: (script: string, line: string) => `
     : > offered
     > .zshrc <<'END'
@@ -68,7 +69,7 @@ for (const [shell, ask] of Object.entries(ASK)) {
   });
 }
 
-test('another shell is refused with those that there are', async () => {
+test('an unsupported shell is rejected with a list of supported shells', async () => {
   const { code, stderr } = await runKvorum(['completion', 'tcsh']);
   equal(code, 2);
   ok(/bash, zsh, fish/.test(stderr), stderr);

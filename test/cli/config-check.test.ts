@@ -1,5 +1,5 @@
-// `kvorum config check FILE` reports the same errors as a start, and the settings that a node would
-// use.
+// `kvorum config check FILE` reports the same errors as `kvorum start`, and prints the settings
+// that a node would use.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { addressOf, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 
-/** The members are on free ports, should one of them start after all. */
+/** The members use free ports in case a node starts unexpectedly. */
 const port = await freePorts(2);
 const SOUND = `memory = "64 MB"
 [[members]]

@@ -1,5 +1,5 @@
-// Users on three real nodes: who is known on one of them is known on all, with the same rights on
-// every way in.
+// Tests ACL users on three real nodes: a user that is created on one node exists on all nodes, with
+// the same permissions on every API.
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -28,7 +28,7 @@ test('users of a cluster', async (t) => {
   const [n1, n2, n3] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
   const admin = await cluster.connect(0, { login: ADMIN });
 
-  await t.test('without a password nobody gets in', async () => {
+  await t.test('unauthenticated clients are rejected', async () => {
     const stranger = await cluster.connect(0);
     const replies = await Promise.all([
       stranger.send('GET', 'app:1'),
@@ -44,7 +44,7 @@ test('users of a cluster', async (t) => {
     match(n1.log, /"user":"default",.*"way":"AUTH".*"event":"login failed"/);
   });
 
-  await t.test('who is set on one node is known on the others, to any client', async () => {
+  await t.test('a user created on one node can log in on all nodes', async () => {
     equal(String(await admin.send('ACL', 'SETUSER', 'alice', ...RULES)), 'OK');
     const epoch = async () =>
       /current_epoch:\d+/.exec(String(await admin.send('CLUSTER', 'INFO')))?.[0];
@@ -67,7 +67,7 @@ test('users of a cluster', async (t) => {
     await rejects(wrong, { code: 'LOGIN_REFUSED' });
   });
 
-  await t.test('a key without a right to it is refused at every door', async () => {
+  await t.test('every API denies access to a key without permission', async () => {
     equal(String(await admin.send('SET', 'other', 'secret')), 'OK');
     const alice = await cluster.connect(1, { login: { user: 'alice', password: 'pä ss' } });
     const commands = [
@@ -106,7 +106,7 @@ test('users of a cluster', async (t) => {
     equal(String(await admin.send('GET', 'other')), 'secret');
   });
 
-  await t.test('who may use some channels uses no others', async () => {
+  await t.test('a user can only use permitted channels', async () => {
     const rules = ['on', '>x', '+@pubsub', '+@connection', 'resetchannels', '&news:*'];
     equal(String(await admin.send('ACL', 'SETUSER', 'reader', ...rules)), 'OK');
     const DENIED = /^NOPERM this user has no permissions to access one of the channels/;
@@ -123,7 +123,8 @@ test('users of a cluster', async (t) => {
       await rejects(redis.publish(channel, 'x'), { message: DENIED }, channel);
       await rejects(redis.sPublish(channel, 'x'), { message: DENIED }, channel);
     }
-    // A pattern must stand in the rules as it is: what it would match may be more.
+    // A pattern must appear literally in the rules, because it could match more channels than the
+    // rules permit.
     for (const pattern of ['*', 'n*', 'news:a*']) {
       await rejects(io.psubscribe(pattern), { message: DENIED }, pattern);
     }
@@ -137,7 +138,7 @@ test('users of a cluster', async (t) => {
     redis.destroy();
   });
 
-  await t.test('the command line logs in by its environment or the URL', async () => {
+  await t.test('the CLI logs in through the environment or the URL', async () => {
     const env = { KVORUM_USER: 'alice', KVORUM_PASSWORD: 'pä ss' };
     const got = await runKvorum(['get', 'app:1', '--url', n1.url], { env });
     equal(got.stdout, 'x\n');
@@ -148,7 +149,7 @@ test('users of a cluster', async (t) => {
   });
 
   await t.test(
-    'rules about Redis commands and databases hold for KV commands and HTTP',
+    'rules for Redis commands and databases also apply to KV commands and HTTP',
     async () => {
       const headers = { authorization: `Basic ${btoa('bob:x')}` };
       const statuses = async (rules: string) => {
@@ -192,7 +193,7 @@ test('users of a cluster', async (t) => {
     },
   );
 
-  await t.test('a node that was killed, and one that joins, know the users', async () => {
+  await t.test('restarted and newly joined nodes have the users', async () => {
     await cluster.kill(2);
     await cluster.restart(2);
     const back = await cluster.connect(2, { login: { user: 'alice', password: 'pä ss' } });
@@ -208,7 +209,7 @@ test('users of a cluster', async (t) => {
     match(n1.log, /"user":"default",.*"what":"ACL DELUSER alice","event":"admin act"/);
   });
 
-  await t.test('a new password on one node ends a lock-out on all', async () => {
+  await t.test('a new password on one node ends a lock-out on all nodes', async () => {
     equal(String(await admin.send('ACL', 'SETUSER', 'default', 'resetpass', '-@all')), 'OK');
     const status = async ({ httpUrl }: RunningNode, password: string) => {
       const headers = { authorization: `Bearer ${password}` };

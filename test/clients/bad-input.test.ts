@@ -1,6 +1,6 @@
-// Malformed input on every port of a real cluster. Each request gets a clear error, with the text
-// of Redis where Redis has one. No node crashes, and data and connections of other clients are
-// unaffected.
+// Sends malformed input to every port of a real cluster. Each request gets a clear error, with the
+// Redis error text where Redis has one. No node crashes, and the data and connections of other
+// clients are unaffected.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { randomBytes, randomInt } from 'node:crypto';
@@ -28,7 +28,7 @@ type Case = readonly [what: string, bytes: string | Buffer, says: RegExp];
 
 const command = (...words: (string | Buffer)[]) => encodeCommand(words);
 
-/** Mistakes after which the connection stays open. */
+/** Client errors after which the connection stays open. */
 const MISTAKES: readonly Case[] = [
   [
     'an unknown command',
@@ -136,7 +136,7 @@ async function mistakes(cluster: RunningCluster): Promise<void> {
     match(await raw.send(bytes).line(), says, what);
     equal(await raw.send('PING\r\n').line(), '+PONG', what);
   }
-  // Bad commands between good ones, in one write: the answers keep the order.
+  // Sends bad commands between good commands in one write. The replies must stay in order.
   raw.send(`PING\r\n${'NOSUCH\r\nPING\r\n'.repeat(100)}`);
   for (let i = 0; i < 201; i++) match(await raw.line(), i % 2 ? /^-ERR unknown/ : /^\+PONG$/);
   raw.close();
@@ -155,7 +155,7 @@ async function breaches(cluster: RunningCluster): Promise<void> {
   await redis.close();
 }
 
-/** Random bytes: the only answers are errors. */
+/** Sends random bytes and checks that every reply is an error. */
 async function garbage(cluster: RunningCluster): Promise<void> {
   const tls = Buffer.concat([
     Buffer.from([0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]),
@@ -177,7 +177,8 @@ async function halfCommands(cluster: RunningCluster, unharmed: () => Promise<voi
   const sockets = await Promise.all(Array.from({ length: 100 }, () => RawSocket.open(port)));
   for (const raw of sockets) raw.send('*3\r\n$3\r\nSET\r\n$4\r\nhalf\r\n$1000000\r\nbegun');
   await unharmed();
-  // They are closed after 30 seconds (halfCommandMs), which resp-server.test.ts tests.
+  // The node closes these connections after 30 seconds (halfCommandMs). resp-server.test.ts tests
+  // that timeout.
   ok(sockets.every((raw) => !raw.isClosed));
   const [first, ...others] = sockets as [RawSocket, ...RawSocket[]];
   equal(await first.send(`${'x'.repeat(1_000_000 - 'begun'.length)}\r\n`).line(), '+OK');
@@ -213,7 +214,7 @@ async function peerDoor(cluster: RunningCluster): Promise<void> {
   await redis.close();
 }
 
-/** A well-formed write that could come from a node of another cluster. */
+/** Returns a well-formed write request that could come from a node of another cluster. */
 function strangersWrite(): Buffer {
   const writer = new ByteWriter();
   writeHeader(writer, { clusterTag: 1, sender: 2, epoch: 1 });

@@ -1,6 +1,6 @@
-// Input that does not mean what its sender intended, on every port: JSON where bytes are expected
-// and vice versa, contexts of other keyspaces, unknown options and headers. Each is refused with a
-// code or stored exactly as sent.
+// Sends likely client mistakes to every API: JSON where bytes are expected and vice versa, contexts
+// from other keyspaces, and unknown options and headers. Each input is either rejected with an
+// error code or stored exactly as sent.
 
 import { deepEqual, equal, match, ok, rejects, throws } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -32,7 +32,7 @@ async function openDoors(t: TestContext): Promise<Doors> {
   return { kv, redis, node, foreign: context };
 }
 
-test('input that does not mean what its sender intended', async (t) => {
+test('mistaken input is rejected or stored exactly as sent', async (t) => {
   const doors = await openDoors(t);
   for (const [what, run] of Object.entries(CASES)) {
     await t.test(what, async () => {

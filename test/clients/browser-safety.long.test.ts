@@ -1,5 +1,5 @@
-// A real browser and a node without passwords: pages of other origins learn and change nothing, and
-// the console stores exactly what its user sees.
+// Tests a node without passwords in a real browser. Pages from other origins cannot read or change
+// anything, and the console stores exactly what the user sees.
 
 import { deepEqual, equal, match, notDeepEqual } from 'node:assert/strict';
 import { once } from 'node:events';
@@ -13,7 +13,10 @@ import { until } from '../support/until.ts';
 
 const SCRIPT = 'window.leaked = true';
 
-/** In the page: what each way of loading a URL reveals of it. */
+/**
+ * Script that runs in the page and reports what each way of loading a URL reveals about the
+ * response.
+ */
 const PROBE = `async (url) => {
   const load = (tag, properties) => new Promise((resolve) => {
     const element = Object.assign(document.createElement(tag), properties);
@@ -39,7 +42,10 @@ const PROBE = `async (url) => {
   };
 }`;
 
-/** Serves an empty page, and below /unguarded/ a key as a server without protection would. */
+/**
+ * Starts a server that serves an empty page and, under /unguarded/, serves a key as an unprotected
+ * server would.
+ */
 function startOtherSite(t: TestContext): Promise<number> {
   return startServer(t, ({ url }, response) => {
     if (url === '/') response.writeHead(200, { 'content-type': 'text/html' }).end('Another site');
@@ -73,7 +79,8 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
   const sitePort = await startOtherSite(t);
   const browser = await Browser.start(toolPath('chromium'));
   t.after(() => browser.close());
-  // To the name `db` the browser sends no Sec-Fetch-* headers, as to any address but loopback.
+  // The browser sends no Sec-Fetch-* headers to the host name `db`, as with any non-loopback
+  // address.
   const namedUrl = `http://db:${httpPort}`;
   const keys = '/v1/keyspaces/default/keys';
   const visitSite = async (host: string) => {
@@ -83,7 +90,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
   const probe = (url: string) => browser.evaluate<object>(`(${PROBE})(${JSON.stringify(url)})`);
   await redis.send('SET', 'found', SCRIPT);
 
-  await t.test('the probes tell the keys of an unguarded server apart', async () => {
+  await t.test('the probes can distinguish keys on an unprotected server', async () => {
     await visitSite('other.test');
     const found = await probe(`http://db:${sitePort}/unguarded/found`);
     notDeepEqual(found, await probe(`http://db:${sitePort}/unguarded/missing`));
@@ -105,17 +112,17 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     }
   });
 
-  await t.test('a name that is rebound to the node is refused', async () => {
+  await t.test('a DNS-rebinding host name is rejected', async () => {
     await browser.open(`http://other.test:${httpPort}${keys}/found`);
     await browser.see('FOREIGN_HOST');
   });
 
-  await t.test('forms and requests run no command, on the Redis port either', async () => {
+  await t.test('cross-site forms and requests run no command on any port', async () => {
     await visitSite('other.test');
     const targets = [
       `${namedUrl}/redis/set/planted?_token=any`,
       `http://127.0.0.1:${port}/`,
-      // The first line is longer than an inline command may be.
+      // This URL makes the request line longer than the limit for inline commands.
       `http://127.0.0.1:${port}/${'x'.repeat(70_000)}`,
     ];
     await browser.evaluate(`Promise.allSettled(${JSON.stringify(targets)}.map((url) => {
@@ -127,7 +134,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     equal(await redis.send('EXISTS', 'planted'), 0);
   });
 
-  await t.test('a stored page is not served as one', async () => {
+  await t.test('stored HTML is not served as a page', async () => {
     await redis.send('SET', 'page.html', `<script>${SCRIPT}</script>`);
     const { headers } = await fetch(`${httpUrl}${keys}/page.html`);
     equal(headers.get('content-type'), 'application/octet-stream');
@@ -147,7 +154,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     );
   };
 
-  await t.test('a link leads to the console, whose views do not change a value', async () => {
+  await t.test('a link opens the console, and switching views preserves the value', async () => {
     const json = '{"id":12345678901234567890,"price":1.50, "paid":false}';
     await redis.send('SET', 'order', json);
     equal(await openKey('order'), json);
@@ -168,7 +175,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     await untilStored('proxied', Buffer.from('after'));
   });
 
-  await t.test('an upload asks before it replaces a value, and stores its bytes', async () => {
+  await t.test('an upload needs confirmation and stores the exact bytes', async () => {
     const bytes = Buffer.from([0xff, 0, 13, 10, 10]);
     const upload = () =>
       browser.evaluate(`{

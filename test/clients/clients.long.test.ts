@@ -1,5 +1,6 @@
-// Redis clients with default settings against a real cluster: no configuration, no warnings, every
-// answer as from Redis, and cluster clients that survive the crash and the return of a node.
+// Tests Redis clients with default settings against a real cluster. They need no configuration,
+// print no warnings and get the same replies as from Redis. Cluster clients survive the crash and
+// restart of a node.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -16,16 +17,19 @@ import { isAvailable, requires, toolPath } from '../support/tools.ts';
 
 const VICTIM = 1;
 const FAIL_OVER_KEYS = 64;
-/** node-redis looks for another node after five seconds; after this time it never will. */
+/**
+ * Failover timeout. node-redis tries another node after five seconds, so a client that has not
+ * failed over by this time never will.
+ */
 const FAIL_OVER_MS_MAX = 60_000;
 
-test('clients of Redis, on their defaults', async (t) => {
+test('Redis clients work with their default settings', async (t) => {
   const sizes = isThorough ? [3, 5] : [3];
   const clusters = await Promise.all(sizes.map((nodes) => startCluster({ nodes, owner: t })));
   for (const cluster of clusters) {
     await t.test(sizeOf(cluster), { concurrency: true }, (t) => allWork(t, cluster));
   }
-  await t.test('a node dies and comes back', { concurrency: true }, async (t) => {
+  await t.test('cluster clients survive a node crash and restart', { concurrency: true }, async (t) => {
     const lives = clusters.map((cluster) => {
       return t.test(sizeOf(cluster), (t) => livesThroughDeath(t, cluster));
     });
@@ -75,7 +79,8 @@ async function livesThroughDeath(t: TestContext, cluster: RunningCluster): Promi
   const clients = await Promise.all(
     kinds.map(async (kind) => ({
       name: kind.name,
-      client: await kind.connect(cluster.nodes, () => undefined), // a node is gone, they say
+      // ignores errors about the lost node
+      client: await kind.connect(cluster.nodes, () => undefined),
     })),
   );
   const allGoOn = async (after: string) => {
@@ -96,7 +101,7 @@ async function livesThroughDeath(t: TestContext, cluster: RunningCluster): Promi
   }
 }
 
-/** Waits until all keys are served again, and returns how long that took, as text. */
+/** Waits until all keys are served again, and returns a message with the elapsed time. */
 async function goesOn(client: ConnectedClient, name: string): Promise<string> {
   const startedAt = performance.now();
   const late = AbortSignal.timeout(FAIL_OVER_MS_MAX);
@@ -128,13 +133,13 @@ async function pythonWorks(cluster: RunningCluster, kind: 'Redis' | 'RedisCluste
 }
 
 /**
- * A RedisCluster client in Python. For each request from the test it prints a line when all keys
- * are served again.
+ * Starts a RedisCluster client in Python. On each request from the test, the client prints a line
+ * once all keys are served again.
  */
 async function startPython(cluster: RunningCluster) {
   const ports = cluster.nodes.map(({ port }) => String(port));
   const child = spawn(toolPath('redis-py'), [PYTHON_CLIENT, 'goes-on', ...ports]);
-  child.stderr.resume(); // it logs each lost connection with a stack
+  child.stderr.resume(); // redis-py logs a stack trace for each lost connection
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   const goesOn = async () => {
     child.stdin.write('go on\n');

@@ -1,5 +1,5 @@
-// The console when something is unusual: odd keys and values, a network that fails, a node that
-// joins, users without rights.
+// Tests the console in unusual situations: odd keys and values, network failures, a joining node,
+// and users without permissions.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { until } from '../support/until.ts';
 
 const codeOf = (key: string) => Buffer.from(key).toString('base64url');
 
-test('the console when something is unusual', requires('chromium'), async (t) => {
+test('the console handles unusual situations', requires('chromium'), async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const [n1] = cluster.nodes as [Node];
   const redis = await cluster.connect(0);
@@ -24,14 +24,14 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
   };
   const stored = async (key: string) => String(await redis.send('GET', key));
 
-  await t.test('an address that was mistyped leaves the other pages usable', async () => {
+  await t.test('a mistyped URL leaves the other pages usable', async () => {
     await go('data/default/%');
     await browser.see('names no key');
     await browser.click('Copies');
     await browser.see('Are all copies the same?');
   });
 
-  await t.test('what nobody touched of a value stays as it was', async () => {
+  await t.test('unedited parts of a value are preserved', async () => {
     await redis.send('SET', 'order', '{"id":12345678901234567890,"paid":false}');
     await openKey('order');
     const json = await browser.field('Value');
@@ -47,7 +47,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     await until('it is saved', async () => (await stored('mail')) === 'one\r\ntwo\r\nthree');
   });
 
-  await t.test('a value keeps the time at which it expires, whatever the clock here', async () => {
+  await t.test('saving keeps the expiry time even if the browser clock is wrong', async () => {
     await redis.send('SET', 'session', '', 'EX', '5000');
     await openKey('session');
     await browser.evaluate('{ const now = Date.now; Date.now = () => now() + 86_400_000; }');
@@ -60,7 +60,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     ok(left > 4_000 && left <= 5_000, `${left} s`);
   });
 
-  await t.test('what somebody else wrote meanwhile is kept', async () => {
+  await t.test('a concurrent write is not overwritten', async () => {
     await openKey('order');
     await redis.send('SET', 'order', 'theirs');
     await browser.type('Value', 'mine');
@@ -69,7 +69,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     equal(await stored('order'), 'theirs');
   });
 
-  await t.test('the empty key is opened from the list, which stays as it is', async () => {
+  await t.test('the empty key can be opened from the list', async () => {
     await redis.send('SET', '', 'of the empty key');
     await go('data/default');
     await browser.type('Part of a key, or a pattern with *', 'or');
@@ -82,7 +82,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     equal(await browser.field('Value'), 'of the empty key');
   });
 
-  await t.test('without a network nothing counts as healthy, and with it all is well', async () => {
+  await t.test('the cluster is not shown as healthy while the browser is offline', async () => {
     await go('');
     await browser.see('Healthy');
     await browser.block('*');
@@ -92,7 +92,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     await browser.see('Healthy', 60_000);
   });
 
-  await t.test('the node that serves the page needs no address of its own', async () => {
+  await t.test('the serving node works even if its advertised address is blocked', async () => {
     await browser.block('*//127.0.0.1:*');
     await browser.open(`${n1.httpUrl.replace('127.0.0.1', 'localhost')}/#/traffic`);
     await browser.see('SET', 30_000);
@@ -100,7 +100,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     await browser.block();
   });
 
-  await t.test('a node that joins is asked too', async () => {
+  await t.test('a node that joins is polled too', async () => {
     await go('traffic');
     await browser.see('SET', 30_000);
     const n4 = await cluster.join();
@@ -115,7 +115,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     await until('it is asked after another page was opened', isSeen, { msMax: 60_000 });
   });
 
-  await t.test('one wrong password is one failed login, and another user may log in', async () => {
+  await t.test('a wrong password is not retried, and another user can log in', async () => {
     const admin = await cluster.connect(1, { timeoutMs: 60_000 });
     await admin.send('ACL', 'SETUSER', 'shop', 'on', '>secret', '~*', '+get');
     await admin.send('ACL', 'SETUSER', 'default', 'resetpass', '>secret');
@@ -139,7 +139,7 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     await browser.see('nodes are up');
   });
 
-  await t.test('a node that is down is named where it lacks', async () => {
+  await t.test('a node that is down is shown on the affected pages', async () => {
     await cluster.kill(2);
     await go('');
     await browser.see('n3 is down');
@@ -155,7 +155,8 @@ test('the console when something is unusual', requires('chromium'), async (t) =>
     await cluster.kill(0);
     await cluster.restart(0);
     await go('');
-    await browser.see('3 of 4 nodes are up'); // although n1 has never heard n3
+    // although n1 has had no heartbeat from n3 since restarting
+    await browser.see('3 of 4 nodes are up');
   });
 });
 

@@ -1,4 +1,4 @@
-// The console in a real browser, on three real nodes: each task is done by clicking.
+// Tests the console in a real browser against three real nodes. Every task is done through the UI.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,10 @@ import { until } from '../support/until.ts';
 
 const BREAK = `document.title = 'broken'`;
 const MARKUP = `<img src=x onerror="${BREAK}"><script>${BREAK}</script>`;
-/** Whether the line of the first node has the colour of that node in the present scheme. */
+/**
+ * Script that checks whether the first node's chart line has that node's colour in the current
+ * colour scheme.
+ */
 const HAS_ITS_COLOUR = `(() => {
   const probe = document.body.appendChild(document.createElement('i'));
   probe.style.color = 'var(--node-0)';
@@ -29,7 +32,7 @@ test('the console', requires('chromium'), async (t) => {
   t.after(() => browser.close());
   const go = (place: string) => browser.open(`${n1.httpUrl}/#/${place}`);
 
-  await t.test('the first view is small, and asks no other host', async () => {
+  await t.test('the first view is small and contacts no other host', async () => {
     await go('');
     await browser.see('Healthy');
     await browser.see('3 of 3 nodes are up');
@@ -76,7 +79,7 @@ test('the console', requires('chromium'), async (t) => {
     await until('the key is gone', async () => (await redis.send('EXISTS', 'user:1')) === 0);
   });
 
-  await t.test('a value and a key full of markup stay text', async () => {
+  await t.test('markup in keys and values is shown as text', async () => {
     await redis.send('SET', MARKUP, MARKUP);
     await browser.type('Part of a key, or a pattern with *', '');
     await browser.click('Find');
@@ -90,7 +93,7 @@ test('the console', requires('chromium'), async (t) => {
     match(await browser.evaluate('document.title'), /Kvorum/);
   });
 
-  await t.test('siblings become one value', async () => {
+  await t.test('siblings can be merged into one value', async () => {
     const url = `${n1.httpUrl}/v1/keyspaces/siblings/keys/cart`;
     const context = (await fetch(url)).headers.get('x-kvorum-context') ?? '';
     for (const body of ['milk', 'eggs']) {
@@ -107,7 +110,7 @@ test('the console', requires('chromium'), async (t) => {
     );
   });
 
-  await t.test('traffic, copies and snippets are there', async () => {
+  await t.test('shows traffic, repairs and connection snippets', async () => {
     await go('traffic');
     await browser.see('SET', 30_000);
     for (const scheme of ['dark', 'light'] as const) {
@@ -121,7 +124,7 @@ test('the console', requires('chromium'), async (t) => {
     await browser.see(`redis-cli -h 127.0.0.1 -p ${n1.port} set greeting hello`);
   });
 
-  await t.test('a node of three leaves only after the loss of a copy was shown', async () => {
+  await t.test('warns about losing a replica before one of three nodes leaves', async () => {
     await go('ring');
     await browser.click('Let it leave …');
     await browser.see('But keys would keep 2 of 3 copies');
@@ -130,7 +133,7 @@ test('the console', requires('chromium'), async (t) => {
     await browser.click('No');
   });
 
-  await t.test('another share is planned, confirmed, and moves', async () => {
+  await t.test('a share change is planned, confirmed and migrated', async () => {
     await go('ring');
     await browser.see('Members in epoch 1');
     await browser.type('Share', '2');
@@ -145,7 +148,7 @@ test('the console', requires('chromium'), async (t) => {
     );
   });
 
-  await t.test('a node that dies is named within 3 s, also if it served the page', async () => {
+  await t.test('a dead node is reported, even if it served the page', async () => {
     await go('');
     await browser.see('3 of 3 nodes are up', 60_000);
     for (const victim of [n3, n1]) {

@@ -1,6 +1,6 @@
-// Clients of all kinds on their defaults while the cluster changes under them: a node joins, and
-// one that they knew at first leaves. No request fails, cluster clients and the TypeScript client
-// find the newcomer, and receipts name the epoch.
+// Runs every kind of client with default settings while the topology changes: a node joins, and one
+// of the clients' seed nodes leaves. No request fails, cluster clients and the TypeScript client
+// discover the new node, and receipts report the epoch.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,14 +11,20 @@ import { ClientCrowd } from '../support/client-crowd.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { until } from '../support/until.ts';
 
-/** Slots take seconds, and a minute on a busy machine. */
+/** Slot migration takes seconds, or up to a minute on a busy machine. */
 const PATIENT = { everyMs: 250, msMax: 240_000 };
-/** ioredis, iovalkey and node-redis with a cluster, scripts, and the TypeScript client. */
+/**
+ * Number of topology-aware clients: the cluster clients of ioredis, iovalkey and node-redis, the
+ * script client, and the TypeScript client.
+ */
 const FOLLOWERS = 5;
-/** They send keys of enough slots to be known as cluster clients. */
+/**
+ * Number of requests after which the clients have used enough slots to be detected as cluster
+ * clients.
+ */
 const REQUESTS = 5_000;
 
-test('clients go on while nodes join and leave', async (t) => {
+test('clients keep working while nodes join and leave', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const { address, httpUrl } = cluster.nodes[0] as RunningNode;
   const topology = async () => {
@@ -37,7 +43,7 @@ test('clients go on while nodes join and leave', async (t) => {
   };
   const client = await connect({ nodes: [address] });
   t.after(() => client.close());
-  /** On a busy machine a write may miss its time limit. Then it is written again. */
+  /** Retries the write, because it may time out on a busy machine. */
   const epochOfReceipt = () => {
     return until('a receipt', async () => {
       const written = await client.put('receipt', 'x').catch((error) => {

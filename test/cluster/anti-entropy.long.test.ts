@@ -1,5 +1,5 @@
-// `kvorum repair` compares the replicas of a cluster. Then a node loses its disk, and anti-entropy
-// restores its data, without reads of the keys and without hints. Real processes.
+// Tests anti-entropy with real processes. `kvorum repair` compares the replicas of a cluster. Then
+// a node loses its disk, and anti-entropy restores its data without read repair or hints.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
@@ -13,7 +13,7 @@ import { until } from '../support/until.ts';
 const KEYS = 1_000;
 const VICTIM = 2;
 
-test('replicas are repaired on request, and a wiped disk by itself', async (t) => {
+test('replicas are repaired on request, and a wiped disk automatically', async (t) => {
   const flags = ['--anti-entropy', '300ms'];
   const cluster = await startCluster({ nodes: 3, owner: t, flags });
   const [first] = cluster.nodes as [RunningNode];
@@ -42,7 +42,7 @@ test('replicas are repaired on request, and a wiped disk by itself', async (t) =
 
   await cluster.kill(VICTIM);
 
-  await t.test('it says which nodes it could not reach, and what it does not know', async () => {
+  await t.test('repair reports unreachable nodes and rejects bad arguments', async () => {
     const some = ['--slots', '0-99', '--keyspace', 'default'];
     const missing = await runKvorum(['repair', ...some, '--wait', ...url]);
     equal(missing.code, 3);
@@ -59,7 +59,7 @@ test('replicas are repaired on request, and a wiped disk by itself', async (t) =
     equal(refused.status, 403);
   });
 
-  await t.test('a node whose disk was wiped is rebuilt by the others', async (t) => {
+  await t.test('a node with a wiped disk is rebuilt from its peers', async (t) => {
     await rm(victim.directory, { recursive: true });
     await cluster.restart(VICTIM);
     await until('the victim votes in reads again', async () => {

@@ -1,10 +1,13 @@
-// Formats the results of big-load.ts, and lists what is wrong in them.
+// Formats the results of big-load.ts and lists the failures in them.
 
 import type { Verdict } from '../support/bulk-load.ts';
 
 const MB = 1e6;
 
-/** Everything that is wrong in the results. `peakBytesMax` limits the memory of each process. */
+/**
+ * Returns a description of every failure in the results. `peakBytesMax` is the memory limit for
+ * each process.
+ */
 export function mistakesOf(
   { verdicts, peakBytes, kill }: BigLoadFigures,
   keys: number,
@@ -62,7 +65,7 @@ export interface BigLoadOptions {
   readonly keys: number;
   readonly valueBytes: number;
   readonly seed: number;
-  /** Milliseconds between two checks whether a compaction is running. */
+  /** Interval between checks for a running compaction, in milliseconds. */
   readonly checkEveryMs: number;
   /** Shows the progress, like showProgress() in scripts/progress.js. */
   readonly progress?: Progress;
@@ -78,7 +81,7 @@ export interface BigLoadFigures {
   readonly kill: Kill;
   /** Restart times of the killed node, under load and at the end with all data on its disk. */
   readonly restartMs: readonly [underLoad: number, atTheEnd: number];
-  /** One for each node, like the arrays below. */
+  /** One verdict per node. The arrays below also have one entry per node. */
   readonly verdicts: readonly Verdict[];
   readonly peakBytes: readonly number[];
   readonly diskBytes: readonly number[];
@@ -87,10 +90,10 @@ export interface BigLoadFigures {
 }
 
 export interface Kill {
-  /** Number of kills until one came during a compaction. */
+  /** Number of kills that were needed to hit a compaction. */
   readonly kills: number;
   readonly keysBefore: number;
   readonly halfWrittenTables: number;
-  /** Damage that `kvorum doctor` finds in the directory after the kill. */
+  /** Corruption that `kvorum doctor` finds in the data directory after the kill. */
   readonly damage: readonly string[];
 }

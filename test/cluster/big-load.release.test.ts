@@ -1,5 +1,5 @@
-// A small run of big-load.ts, with memtables of one megabyte, so that flushes and compactions
-// happen all the time.
+// Runs big-load.ts at a small scale, with 1 MB memtables so that flushes and compactions happen
+// constantly.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,10 +11,10 @@ import { mistakesOf } from './big-load-report.ts';
 
 const KEYS = 40_000;
 const SEED = 17;
-/** An idle node has 120 MB; the heap with its garbage comes on top. */
+/** An idle node uses 120 MB. The heap, including its garbage, adds to that. */
 const PEAK_BYTES_MAX = 400e6;
 
-test('more data than memtables, a kill in the middle of a compaction, and every key', async (t) => {
+test('every key survives flushes and a kill during a compaction', async (t) => {
   const runtimeFlags = ['--max-old-space-size=96'];
   const flags = ['--memory', '6mb'];
   const cluster = await startCluster({ nodes: 3, flags, runtimeFlags, owner: t });
@@ -25,10 +25,10 @@ test('more data than memtables, a kill in the middle of a compaction, and every 
   deepEqual(mistakesOf(figures, KEYS, PEAK_BYTES_MAX), []);
   for (const { right } of verdicts) equal(right, KEYS);
   ok(kill.halfWrittenTables > 0, 'it was killed in the middle of a compaction');
-  // Counters start at 0 after a restart, so only the node that was killed may have none.
+  // Metrics restart at 0 with the process, so only the killed node may report no compactions.
   ok(Math.min(...compactions.toSpliced(VICTIM, 1)) > 0, `${compactions} compactions`);
 
-  await t.test('a canary: what is wrong, missing or unanswered is seen', async () => {
+  await t.test('canary: wrong, missing and unanswered reads are detected', async () => {
     const { port } = cluster.nodes[0] as { port: number };
     const stranger = new BulkKeys({ count: 1_000, valueBytes: 100, seed: SEED + 1 });
     equal((await verifyThrough(port, stranger)).wrong, 1_000);

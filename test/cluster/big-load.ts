@@ -34,14 +34,17 @@ import type { BigLoadFigures, BigLoadOptions, Kill, Progress } from './big-load-
 import { linesOf, mistakesOf } from './big-load-report.ts';
 
 export const VICTIM = 1;
-/** After some compactions, and with most of the load still to come. */
+/**
+ * Fraction of the keys that is written before the kill: some compactions have run, and most of the
+ * load is still to come.
+ */
 const KILL_AFTER_SHARE = 0.4;
 const KILLS_MAX = 10;
-/** Time limit for long waits, of which the largest load needs minutes. */
+/** Timeout for long waits, which take minutes with the largest load. */
 const LOAD_MS_MAX = 3_600_000;
 const RUNNING = 'kvorum_engine_compactions_running';
 
-/** `cluster` has three nodes, which are ready and empty. */
+/** Runs the test. `cluster` must have three nodes that are ready and empty. */
 export async function runBigLoad(
   cluster: RunningCluster,
   options: BigLoadOptions,
@@ -104,7 +107,8 @@ async function killInCompaction(
 ): Promise<Kill> {
   const victim = cluster.nodes[VICTIM] as RunningNode;
   for (let kills = 1; ; kills++) {
-    // Where other tests open thousands of connections, a single one may be reset.
+    // Retries once, because a connection may be reset while other tests open thousands of
+    // connections.
     const metrics = () => metricsOf(victim).catch(() => metricsOf(victim));
     const isCompacting = async () => (await metrics())(RUNNING) > 0;
     await until('a compaction runs', isCompacting, { everyMs: checkEveryMs, msMax: LOAD_MS_MAX });
@@ -164,7 +168,7 @@ async function countsOf({ nodes }: RunningCluster) {
 async function bytesUnder(directory: string): Promise<number> {
   const names = await readdir(directory);
   const sizes = names.map(async (name) => {
-    // A compaction may have removed it just now.
+    // A compaction may have just removed the file.
     const found = await stat(join(directory, name)).catch(() => undefined);
     return found?.size ?? 0;
   });
@@ -181,7 +185,10 @@ class PeakMemory {
     this.bytes = nodes.map(() => 0);
   }
 
-  /** To be called before a process ends, because the kernel's record ends with it. */
+  /**
+   * Records the current peaks. Must be called before a process exits, because the kernel then
+   * discards its statistics.
+   */
   update(): void {
     for (const [index, { pid }] of this.#nodes.entries()) {
       const peak = processMemory(pid)?.peakBytes ?? Number.NaN;
@@ -191,8 +198,8 @@ class PeakMemory {
 }
 
 /**
- * glibc returns free memory from 128 KiB on. Without this setting it may raise that limit while it
- * runs.
+ * Makes glibc return free memory to the system above 128 KiB. Without this setting, glibc may raise
+ * that threshold at run time.
  */
 const THRIFTY_MALLOC = { MALLOC_TRIM_THRESHOLD_: '131072' };
 

@@ -1,5 +1,5 @@
-// Three real nodes as a cache: the limit holds against a client that writes at full speed, and the
-// hit rate is near that of redis-server.
+// Uses three real nodes as a cache. The memory limit holds while a client writes at full speed, and
+// the hit rate is close to that of redis-server.
 
 import { equal, match, ok, rejects } from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -41,7 +41,7 @@ test('a flood of writes stays near the limit, and each evicted key is counted on
   for (let round = 0; round < rounds; round++) {
     const keys = Array.from({ length: perRound }, (_, n) => `flood:${round}:${n}`);
     await Promise.all(keys.map((key) => client.set(key, value)));
-    // 1 MiB of overshoot, and what was in flight when that was reached.
+    // Allows 1 MiB of overshoot, plus the writes that were in flight when the limit was reached.
     const usedBytes = await infoField(client, 'used_memory');
     ok(usedBytes <= 5 * MIB + 2 * perRound * value.length, `${usedBytes} bytes`);
   }
@@ -64,7 +64,10 @@ test('a flood of writes stays near the limit, and each evicted key is counted on
   );
 });
 
-/** Reads Zipfian keys through all clients in turn, and writes what is missing. */
+/**
+ * Reads Zipfian keys through the clients round-robin, writes the missing keys, and returns the hit
+ * rate.
+ */
 async function hitRate(through: readonly Redis[], value: string): Promise<number> {
   const [keyCount, rounds, perRound] = [20_000, 300, 100];
   let [state, hits] = [1, 0];

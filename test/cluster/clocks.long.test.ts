@@ -1,5 +1,5 @@
-// A real node whose clock is an hour ahead: keys expire when they should, on every node, and users
-// get a warning.
+// Runs a real node whose clock is an hour ahead. Keys expire at the right time on every node, and
+// users get a warning.
 
 import { equal, match, ok } from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -17,8 +17,8 @@ const NEEDS = requires('faketime');
 const HERE = { host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [] };
 
 /**
- * The path of the library that faketime loads. Running the node under faketime itself would add a
- * process between the test and the node.
+ * Returns a site that preloads the faketime library. Running the node under faketime itself would
+ * add a process between the test and the node.
  */
 
 function siteWithClockAhead(): NodeSite {
@@ -27,7 +27,7 @@ function siteWithClockAhead(): NodeSite {
   return { ...HERE, launcher: ['env', `LD_PRELOAD=${library}`, 'FAKETIME=+3600s'] };
 }
 
-test('a clock that is an hour ahead hides no key, and status names it', NEEDS, async (t) => {
+test('a clock an hour ahead expires no key early, and status reports it', NEEDS, async (t) => {
   const cluster = await startCluster({
     nodes: 3,
     owner: t,

@@ -1,5 +1,5 @@
-// Four real nodes in two data centers, one of which is killed. Clients continue with local-quorum,
-// and after its return the data center gets all data.
+// Runs four real nodes in two data centers and kills one data center. Clients continue with
+// local-quorum, and the data center receives all data after it restarts.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -57,7 +57,7 @@ test('one of two data centers is killed: the other continues, and both converge'
     match(stderr, /BAD_OPTION: .*local-quorum/);
   });
 
-  await t.test('status and explain show where nodes are', async () => {
+  await t.test("status and explain show each node's data center", async () => {
     const http = ['--url', at(cluster, 0).httpUrl];
     const { stdout } = await runKvorum(['status', ...http]);
     match(stdout, /Healthy: 4 of 4 nodes up \(east 2 of 2, west 2 of 2\)/);
@@ -65,7 +65,7 @@ test('one of two data centers is killed: the other continues, and both converge'
     match((await runKvorum(['keyspace', 'list', ...http])).stdout, /4 \(east 2, west 2\)/);
   });
 
-  await t.test('kill -9 of all its nodes under writes', async () => {
+  await t.test('writes continue after kill -9 of a whole data center', async () => {
     for (let count = 0; count < 60; count++) await write(count);
     const killed = Promise.all(WEST.map((index) => cluster.kill(index)));
     for (let count = 60; count < 160; count++) await write(count);
@@ -82,7 +82,7 @@ test('one of two data centers is killed: the other continues, and both converge'
     );
   });
 
-  await t.test('after its return it gets what it missed', async () => {
+  await t.test('the restarted data center receives the missed writes', async () => {
     await Promise.all(WEST.map((index) => cluster.restart(index)));
     for (const index of EAST) await delivered(cluster, index);
     for (const index of WEST) {

@@ -1,5 +1,5 @@
-// The background thread of a real node frees expired values while another node is down, so that no
-// purge round can. dead-data.release.test.ts does the same at full size.
+// Tests that a real node's background thread frees expired values while another node is down, which
+// blocks purge rounds. dead-data.release.test.ts runs the same test at full size.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import { PATIENT } from '../support/load.ts';
 
 const TOTAL_BYTES = 20_000_000;
 
-test('expired values leave the disks while a node is down', async (t) => {
+test('expired values are removed from disk while a node is down', async (t) => {
   // The memtables hold all values, so that no write waits for a flush on a busy machine.
   const cluster = await startCluster({ nodes: 3, flags: ['--memory', '192mb'], owner: t });
   await cluster.kill(2);

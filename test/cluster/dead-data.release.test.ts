@@ -1,5 +1,5 @@
-// With one of three nodes down and no further writes, 400 MB of dead values take at most 100 MB on
-// each other node after 90 seconds.
+// With one of three nodes down and no further writes, 400 MB of deleted or expired values shrink to
+// at most 100 MB on each remaining node within 90 seconds.
 
 import { test } from 'node:test';
 import { startCluster } from '../support/cluster-fixture.ts';

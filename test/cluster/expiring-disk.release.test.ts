@@ -1,5 +1,5 @@
-// Disks that are full of keys that expire take writes again without anybody's help. Real processes
-// on small tmpfs disks, which only root may mount.
+// Nodes whose disks are full of expiring keys accept writes again without intervention. Uses real
+// processes on small tmpfs disks, which only root can mount.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -22,7 +22,10 @@ const BATCH = 64;
 const EXPIRING_BYTES = 12_000;
 const EXPIRES_AFTER_MS = 8_000;
 
-/** Writes so many keys that expire, or until the cluster has no room; how many it took. */
+/**
+ * Writes expiring keys until `keysMax` are stored or the cluster is out of space. Returns the
+ * number of accepted writes.
+ */
 async function writeExpiring(redis: RespConnection, keysMax: number): Promise<number> {
   let taken = 0;
   while (taken < keysMax) {
@@ -41,7 +44,7 @@ function isForWantOfSpace(reply: RespValue): boolean {
   return reply instanceof ReplyError && /\[(DISK_FULL|NOT_ENOUGH_REPLICAS)\]$/.test(reply.text);
 }
 
-test('disks that are full of what expires take writes again by themselves', NEEDS, async (t) => {
+test('disks full of expiring keys accept writes again automatically', NEEDS, async (t) => {
   const sites: NodeSite[] = [];
   while (sites.length < 3) {
     const disk = await smallDisk(t, 160);
@@ -76,7 +79,8 @@ test('disks of 96 MB with 4 MB of live data never run low, with a node down', NE
   const cluster = await startCluster({ nodes: sites.length, sites, owner: t });
   await cluster.kill(2);
   const redis = await cluster.connect(0, PATIENT);
-  // A round writes 200 KB that live for two seconds, and lasts at least 100 ms; 150 MB in all.
+  // Each round writes 200 KB with a TTL of two seconds and lasts at least 100 ms. The total is 150
+  // MB.
   for (let round = 0, taken = 0; taken < 15_000; round++) {
     const writes = Array.from({ length: 20 }, (_, index) => {
       return redis.send('SET', `${round}:${index}`, randomBytes(10_000), 'EX', 2);

@@ -1,5 +1,5 @@
-// With five nodes, fallbacks take the place of primaries that are down. Real processes, killed and
-// restarted.
+// In a cluster of five nodes, fallbacks substitute for primaries that are down. The test kills and
+// restarts real processes.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { startCluster } from '../support/cluster-fixture.ts';
 import { delivered, explained, speaking } from '../support/hints.ts';
 import { until } from '../support/until.ts';
 
-test('fallbacks stand in for nodes that are away; strict keyspaces refuse', async (t) => {
+test('fallbacks substitute for down primaries, except in strict keyspaces', async (t) => {
   const configuration = '[[keyspaces]]\nnumber = 7\nname = "strict"\nquorum = "strict"\n';
   const cluster = await startCluster({ nodes: 5, owner: t, configuration });
   const primaries = (await explained(cluster, 'k')).replicas.map(({ node }) => node);
@@ -41,7 +41,7 @@ test('fallbacks stand in for nodes that are away; strict keyspaces refuse', asyn
 
   const others = cluster.nodes.map(({ name }) => name).filter((name) => !primaries.includes(name));
 
-  await t.test('without a live primary, fallback coordinators take plain puts', async () => {
+  await t.test('without a live primary, fallback coordinators accept blind writes', async () => {
     await cluster.kill(first);
     const [one, other] = others.map(index) as [number, number];
     const fallbackCoordinator = await speaking(t, cluster, one);
@@ -66,7 +66,10 @@ test('fallbacks stand in for nodes that are away; strict keyspaces refuse', asyn
   });
 });
 
-/** Repeats a command until it is not refused: first the others must notice that nodes are down. */
+/**
+ * Retries a command until it is accepted, because the nodes must first detect that their peers are
+ * down.
+ */
 function taken(redis: RespConnection, ...words: string[]) {
   return until(`${words.join(' ')} is taken`, async () => {
     const reply = await redis.send(...words);

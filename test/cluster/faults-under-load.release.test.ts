@@ -1,7 +1,7 @@
-// Faults that a cluster must survive, one after the other, on real processes under load: a lossy
-// and slow network, a link that works in one direction only, a frozen node, a killed node, a
-// partition, and a full disk. Requests may be refused during a fault, but no read may be wrong. In
-// the end every acknowledged write is read through every node.
+// Injects a sequence of faults into real processes under load: a lossy and slow network, a one-way
+// link, a frozen node, a killed node, a partition, and a full disk. Requests may be rejected during
+// a fault, but no read may return a wrong value. At the end, every acknowledged write is read
+// through every node.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { join } from 'node:path';
@@ -24,17 +24,18 @@ import { until } from '../support/until.ts';
 const ALL = [0, 1, 2];
 const DISK_MIB = 160;
 const RESERVE_MIB = 30;
-/**
- * So much free space that the node stops taking writes, although the disk would still take them.
- */
+/** Free space at which the node rejects writes, although the disk still has room for them. */
 const FULL_MIB = 25;
-/** Acknowledged writes during each fault before its effect is checked, and again afterwards. */
+/**
+ * Number of acknowledged writes during each fault before its effect is checked, and again
+ * afterwards.
+ */
 const WRITES = 300;
 const FRAMES_LOST = 100;
 
 const NEEDS = requires('network namespaces with VXLAN', 'the right to mount a tmpfs');
 
-test('whatever the fault, nothing that was acknowledged is lost', NEEDS, async (t) => {
+test('no fault loses an acknowledged write', NEEDS, async (t) => {
   const lab = await networkLab(t, 3);
   const disk = await smallDisk(t, DISK_MIB);
   const flags = ['--memory', '6mb', '--disk-reserve', `${RESERVE_MIB}mb`];
@@ -55,7 +56,7 @@ test('whatever the fault, nothing that was acknowledged is lost', NEEDS, async (
     });
   }
   await load.stop();
-  await t.test('when all faults are over every node has every acknowledged write', async () => {
+  await t.test('after all faults, every node has every acknowledged write', async () => {
     await allHintsDelivered(cluster);
     for (const node of ALL) deepEqual(await mistakesThrough(cluster, node, ledger), []);
     deepEqual(load.wrongReads, []);

@@ -1,6 +1,6 @@
-// A node fills its disk under the load of real clients. It stops taking writes before the disk is
-// full and says why, still answers reads and takes deletes, starts without a free byte, and takes
-// writes again when there is space. The disk is a small tmpfs, which only root may mount.
+// Real clients fill a node's disk. The node rejects writes before the disk is full and reports why,
+// still serves reads and deletes, starts with no free space, and accepts writes again once space is
+// available. The disk is a small tmpfs, which only root can mount.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -29,7 +29,7 @@ const WRITERS = 4;
 const BATCH = 64;
 const VALUE_BYTES = 4_000;
 
-/** Writes until the node refuses, and remembers what was acknowledged. */
+/** Writes until the node rejects a write, and records the acknowledged writes. */
 class Filling {
   readonly written = new Map<string, string>();
   readonly errors: string[] = [];
@@ -79,7 +79,7 @@ async function writesComeBack(redis: RespConnection): Promise<void> {
   await until('writes come back', async () => (await redis.send('SET', 'again', 'x')) === 'OK');
 }
 
-test('a node fills its disk, reports it, still reads, and takes writes again', NEEDS, async (t) => {
+test('a node with a full disk reports it, serves reads and recovers', NEEDS, async (t) => {
   const disk = await smallDisk(t, DISK_MIB);
   const ballast = join(disk, 'ballast');
   await writeFile(ballast, Buffer.alloc(BALLAST_MIB * MIB));
@@ -111,7 +111,7 @@ test('a node fills its disk, reports it, still reads, and takes writes again', N
     ok(filling.written.size > 3_000, `${filling.written.size} keys`);
   });
 
-  await t.test('metrics report it', async () => {
+  await t.test('metrics report the disk space', async () => {
     const metrics = await metricsOf(node);
     ok(metrics('kvorum_disk_free_bytes') > 0);
     equal(metrics('kvorum_disk_bytes'), DISK_MIB * MIB);
@@ -125,11 +125,11 @@ test('a node fills its disk, reports it, still reads, and takes writes again', N
     }
   });
 
-  await t.test('reads go on: nothing that was acknowledged is missing', async () => {
+  await t.test('reads still return every acknowledged write', async () => {
     deepEqual(await filling.missing(redis), []);
   });
 
-  await t.test('status reports it', async () => {
+  await t.test('status reports the disk space', async () => {
     // Compaction may have freed space since, so the disk is filled again.
     await fillUp(cluster, filling);
     const { stdout } = await runKvorum(['status', ...http]);
@@ -142,7 +142,7 @@ test('a node fills its disk, reports it, still reads, and takes writes again', N
     equal(engine.disk.totalBytes, DISK_MIB * MIB);
   });
 
-  await t.test('it starts without a free byte, and answers reads', async () => {
+  await t.test('the node starts with no free space and serves reads', async () => {
     await cluster.kill(0, 'SIGTERM');
     const makeRoom = await fillDisk(disk, 0);
     await cluster.restart(0);
@@ -153,7 +153,7 @@ test('a node fills its disk, reports it, still reads, and takes writes again', N
     await makeRoom();
   });
 
-  await t.test('with free space it takes writes again', NEEDS, async () => {
+  await t.test('writes are accepted again once space is freed', NEEDS, async () => {
     await rm(ballast);
     await writesComeBack(redis);
     const wanted = filling.written.size + 1_000;
@@ -161,7 +161,7 @@ test('a node fills its disk, reports it, still reads, and takes writes again', N
     equal(filling.written.size, wanted);
   });
 
-  await t.test('nothing is lost, also not by kill -9', async () => {
+  await t.test('no data is lost, even after kill -9', async () => {
     deepEqual(await filling.missing(redis), []);
     await redis.close();
     await cluster.kill(0);

@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { ReplyParser, type RespValue } from '../../src/client/reply-parser.ts';
 import { encodeCommand } from '../../src/client/resp-connection.ts';
 
-/** Longer than any request may take. */
+/** This timeout is longer than any request may take. */
 const TIMEOUT_MS = 60_000;
 
 export type Command = readonly (string | Buffer)[];
@@ -36,8 +36,8 @@ export class BatchConnection {
   }
 
   /**
-   * Sends one batch at a time. Rejects when the connection breaks: then the outcome of its commands
-   * is unknown.
+   * Sends a batch of commands. Only one batch may be in flight. Rejects if the connection breaks,
+   * in which case the outcome of the commands is unknown.
    */
   ask(commands: readonly Command[]): Promise<RespValue[]> {
     if (this.#socket.destroyed) return Promise.reject(new Error('the connection broke'));

@@ -1,4 +1,4 @@
-// A real browser for tests: Chromium without a window, driven by its DevTools protocol.
+// A real browser for tests: headless Chromium, driven through the DevTools protocol.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,7 +15,8 @@ const FLAGS = [
   '--disable-background-networking',
   '--disable-component-update',
   '--no-first-run',
-  // Names for pages of other sites, and for a node that the browser does not know to be local.
+  // Maps the host names of other sites, and a node host name that the browser does not treat as
+  // local.
   '--host-resolver-rules=MAP *.test 127.0.0.1, MAP db 127.0.0.1',
   '--no-proxy-server',
 ];
@@ -81,7 +82,7 @@ export class Browser {
     await this.#send('Emulation.setEmulatedMedia', { features });
   }
 
-  /** Lets no request through to these addresses, in which `*` stands for any text. */
+  /** Blocks requests to the given URL patterns, in which `*` matches any text. */
   async block(...urls: readonly string[]): Promise<void> {
     await this.#send('Network.enable', {});
     await this.#send('Network.setBlockedURLs', { urls });
@@ -91,7 +92,7 @@ export class Browser {
     await this.#send('Page.navigate', { url });
   }
 
-  /** The value of an expression in the page. */
+  /** Evaluates an expression in the page and returns its value. */
   async evaluate<T>(expression: string): Promise<T> {
     const { result, exceptionDetails } = await this.#send<{
       result: { value: T };
@@ -124,9 +125,9 @@ export class Browser {
     });
   }
 
-  /** Clicks the button, link or label that says `text`, once it is there. */
+  /** Waits for a button, link or label with the given text and clicks it. */
   async click(text: string): Promise<void> {
-    // In one step: between two the page may be drawn anew.
+    // Finds and clicks the element in one step, because the page may re-render between two steps.
     const click = `(() => {
       const found = [...document.querySelectorAll('button, a, label')].find((each) => {
         return each.textContent.trim() === ${JSON.stringify(text)} && !each.matches(':disabled');
@@ -137,7 +138,7 @@ export class Browser {
     await until(`there is "${text}" to click`, () => this.evaluate<boolean>(click));
   }
 
-  /** The value of the field that is called `label`, once it is there. */
+  /** Waits for the field with the given label and returns its value. */
   async field(label: string): Promise<string> {
     const value = `document.querySelector('[aria-label="${label}"]')?.value`;
     await until(`there is a field "${label}"`, () =>
@@ -146,7 +147,7 @@ export class Browser {
     return this.evaluate(value);
   }
 
-  /** Types into the field that is called `label`, in place of what was there. */
+  /** Replaces the contents of the field with the given label. */
   async type(label: string, text: string): Promise<void> {
     await this.evaluate(`(() => {
       const label = ${JSON.stringify(label)};

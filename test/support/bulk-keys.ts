@@ -1,6 +1,6 @@
-// Keys whose values follow from their number, so that a test need not remember them. Each value has
-// a checksum over key and content, and depends on the seed of the run, so that values of other runs
-// are not accepted.
+// Generates keys whose values are derived from the key's number, so that a test does not need to
+// store them. Each value contains a checksum of the key and content. Values depend on the run's
+// seed, so values from other runs fail verification.
 
 import { crc32 } from 'node:zlib';
 
@@ -12,7 +12,7 @@ export class BulkKeys {
   readonly valueBytes: number;
   readonly #pool: Buffer;
 
-  /** `valueBytes` is at least 20. */
+  /** `valueBytes` must be at least 20. */
   constructor(options: { readonly count: number; readonly valueBytes: number; seed: number }) {
     this.count = options.count;
     this.valueBytes = options.valueBytes;
@@ -24,7 +24,8 @@ export class BulkKeys {
   }
 
   /**
-   * `n, 11 digits │ checksum, 8 hex digits │ ' ' │ content`; the content differs from key to key.
+   * Returns the value of key `n`: `n, 11 digits │ checksum, 8 hex digits │ ' ' │ content`. The
+   * content differs between keys.
    */
   value(n: number): Buffer {
     const value = Buffer.allocUnsafe(this.valueBytes);
@@ -41,7 +42,7 @@ export class BulkKeys {
   }
 }
 
-/** Pseudo-random text (xorshift); the same for the same seed. */
+/** Returns deterministic pseudo-random bytes (xorshift) for the seed. */
 function noise(length: number, seed: number): Buffer {
   const bytes = Buffer.allocUnsafe(length);
   let x = (seed ^ 0x2545f491) | 1;

@@ -1,6 +1,6 @@
-// Writes or verifies any number of keys through several nodes at once, in pipelined batches. Writes
-// that were refused or lost with a connection are repeated, so at the end every key is
-// acknowledged. Nodes that are down are tried again periodically.
+// Writes or verifies any number of keys through several nodes concurrently, in pipelined batches.
+// Writes that were rejected or lost with a connection are retried, so every key is eventually
+// acknowledged. Connections to nodes that are down are retried periodically.
 
 import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
 import { BatchConnection, type Command } from './batch-connection.ts';
@@ -8,33 +8,33 @@ import type { BulkKeys } from './bulk-keys.ts';
 
 const BATCH = 128;
 const CONNECTIONS_PER_PORT = 2;
-/** Pause after a refusal and between two attempts to connect. */
+/** Delay after a rejected request and between connection attempts. */
 const PAUSE_MS = 100;
-/** Consecutive errors after which a read counts as unanswered. */
+/** Number of consecutive errors after which a read counts as unanswered. */
 const READ_ATTEMPTS = 20;
 
 export interface Verdict {
-  /** Keys with the right value. */
+  /** Number of keys that had the correct value. */
   right: number;
   wrong: number;
   missing: number;
   unanswered: number;
-  /** A few keys that were not right. */
+  /** Examples of keys that failed verification. */
   readonly examples: string[];
 }
 
 export class BulkLoad {
   readonly #keys: BulkKeys;
   readonly #ports: readonly number[];
-  /** Next key to be written; from `count` on, keys are written again from the first one. */
+  /** Number of the next key to write. At `count` and above, it wraps around to the first key. */
   #next = 0;
   /** Keys that must be written again. */
   readonly #again: number[] = [];
   #underWay = 0;
   #acknowledged = 0;
-  /** Number of errors by code; BROKEN for connections. */
+  /** Number of errors by error code. Connection failures are counted as BROKEN. */
   readonly errors: Record<string, number> = {};
-  /** While true, the load continues after the last key with the first one. */
+  /** While this is true, the load wraps around to the first key instead of finishing. */
   isHeldOpen = false;
   #isStopped = false;
 
@@ -53,7 +53,7 @@ export class BulkLoad {
     await Promise.all(workers.map((port) => this.#writer(port)));
   }
 
-  /** Without it, write() waits for nodes that do not come back. */
+  /** Stops the load. Otherwise write() waits forever for nodes that never restart. */
   stop(): void {
     this.#isStopped = true;
   }
@@ -121,7 +121,7 @@ export class BulkLoad {
   }
 }
 
-/** Reads every key through one node. `onTurn` gets the number of keys read so far. */
+/** Reads every key through one node. `onProgress` receives the number of keys read so far. */
 export async function verifyThrough(
   port: number,
   keys: BulkKeys,
@@ -159,7 +159,7 @@ async function verifyBatch(
   }
 }
 
-/** Returns whether the reply decides about key n; otherwise it is read again. */
+/** Records the reply for key `n` in the verdict. Returns false if the key must be read again. */
 function judge(
   n: number,
   reply: RespValue | undefined,

@@ -1,5 +1,5 @@
-// All kinds of clients with their default settings, which set and get keys while a test changes the
-// cluster under them. No request may fail.
+// Runs every kind of client with default settings. The clients set and get keys while a test
+// changes the cluster, and no request may fail.
 
 import { deepEqual } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -18,13 +18,19 @@ import { isAvailable, toolPath } from './tools.ts';
 const LOOPS = 2;
 const KEYS = 500;
 const REST_MS = 10;
-/** redis-py 4.3 cannot connect to a node that it did not know at first, and says this once. */
+/**
+ * redis-py 4.3 fails to connect to a node that it did not know at startup, and reports this error
+ * once.
+ */
 const PYTHON_FAULT = 'cannot pickle';
 
-/** A busy machine takes longer for a restart than the ten seconds for which it waits by default. */
+/**
+ * Extends the node-redis maintenance timeout, because a restart on a busy machine takes longer than
+ * the default of ten seconds.
+ */
 const WAITING = { maintEndpointType: 'none', maintRelaxedCommandTimeout: 60_000 } as const;
 
-/** What a client needs for this. */
+/** The methods that the load needs from a client. */
 interface Client {
   readonly name: string;
   set(key: string, value: string): Promise<unknown>;
@@ -38,7 +44,7 @@ interface Tally {
 }
 
 export class ClientCrowd {
-  /** By the name of the client. */
+  /** Maps a client's name to its request count and failures. */
   readonly #tallies = new Map<string, Tally>();
   readonly #load = new AbortController();
   readonly #clients: readonly Client[];
@@ -57,12 +63,15 @@ export class ClientCrowd {
     this.#python = isAvailable('redis-py') ? startPython(cluster) : undefined;
   }
 
-  /** The clients know the nodes that the cluster has now; plain ones the first. */
+  /**
+   * Connects all clients. Cluster clients are given all current nodes, and non-cluster clients the
+   * first node.
+   */
   static async start(cluster: RunningCluster): Promise<ClientCrowd> {
     return new ClientCrowd(cluster, await connectAll(cluster));
   }
 
-  /** How many requests have failed. */
+  /** Number of failed requests. */
   get failed(): number {
     return [...this.#tallies.values()].reduce((sum, { failures }) => sum + failures.length, 0);
   }
@@ -71,7 +80,7 @@ export class ClientCrowd {
     return [...this.#tallies.values()].reduce((sum, { requests }) => sum + requests, 0);
   }
 
-  /** Ends all requests. To be called once. */
+  /** Stops the load and closes the clients. Must be called only once. */
   async stop(): Promise<void> {
     this.#load.abort();
     if (this.#python !== undefined) this.#tallies.set('redis-py cluster', await this.#python.end());
@@ -79,7 +88,7 @@ export class ClientCrowd {
     for (const client of this.#clients) client.close();
   }
 
-  /** Fails if any request has failed. */
+  /** Throws if any request has failed. */
   check(t: TestContext, during: string): void {
     const tallies = [...this.#tallies];
     const { requests } = this;
@@ -92,7 +101,10 @@ export class ClientCrowd {
   }
 }
 
-/** Clients that know the cluster, and plain ones that keep what they cannot send at once. */
+/**
+ * Connects the cluster clients, and the non-cluster clients that queue commands while they are
+ * disconnected.
+ */
 async function connectAll({ nodes }: RunningCluster): Promise<Client[]> {
   const kinds = CLIENT_KINDS.filter(({ name }) => name !== 'node-redis');
   const known = kinds.map(async (kind): Promise<Client> => {
@@ -112,7 +124,7 @@ async function kvorumClient(nodes: readonly RunningNode[]): Promise<Client> {
   };
 }
 
-/** Writes with scripts, as libraries for locks and rate limits do. */
+/** Returns a client that writes through Lua scripts, as lock and rate-limit libraries do. */
 function scriptClient(nodes: readonly RunningNode[]): Client {
   const cluster = new Cluster(nodes.map(({ port }) => ({ host: '127.0.0.1', port })));
   cluster.on('error', () => undefined);
@@ -124,7 +136,7 @@ function scriptClient(nodes: readonly RunningNode[]): Client {
   };
 }
 
-/** A plain node-redis client with the options of docs/clients.md. */
+/** Returns a non-cluster node-redis client with the options from docs/clients.md. */
 async function waitingNodeRedis({ url }: RunningNode): Promise<Client> {
   const client = createClient({ url, ...WAITING }).on('error', () => undefined);
   await client.connect();
@@ -157,7 +169,7 @@ async function setAndGet(
 function startPython({ nodes }: RunningCluster) {
   const ports = nodes.map(({ port }) => String(port));
   const child = spawn(toolPath('redis-py'), [PYTHON_CLIENT, 'load', ...ports]);
-  child.stderr.resume(); // it logs each lost connection with a stack
+  child.stderr.resume(); // redis-py logs a stack trace for each lost connection
   const said = text(child.stdout);
   return {
     async end(): Promise<Tally> {

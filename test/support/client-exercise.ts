@@ -1,5 +1,4 @@
-// The commands that every Redis client is tested with. Each answer must be the one that Redis
-// gives.
+// The commands that every Redis client is tested with. Each reply must match the reply of Redis.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import type { ConnectedClient, Words } from './client-kinds.ts';
@@ -10,7 +9,7 @@ const ALL_BYTES = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
 /** Maximum size of a value. */
 const BIG_BYTES = 1024 * 1024;
 
-/** `prefix` belongs to keys that no other test uses. */
+/** Runs all checks on a client. `prefix` must be a key prefix that no other test uses. */
 export async function exercise(client: ConnectedClient, prefix: string): Promise<void> {
   await keysAndValues(client, prefix);
   await expiry(client, prefix);
@@ -48,7 +47,7 @@ async function expiry(client: ConnectedClient, prefix: string): Promise<void> {
   equal(await client.get(key), null);
 }
 
-/** A thousand commands that depend on each other, sent without waiting. */
+/** Pipelines a thousand commands that depend on each other and checks the replies. */
 async function inOrder(client: ConnectedClient, prefix: string): Promise<void> {
   const commands: Words[] = [];
   const expected: unknown[] = [];

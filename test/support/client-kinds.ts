@@ -1,5 +1,5 @@
-// The common Redis clients for Node.js behind the same few methods, with their default settings, as
-// plain and as cluster clients.
+// Wraps the common Redis clients for Node.js in one small interface, with default settings, both as
+// non-cluster and as cluster clients.
 
 import { Cluster as IoCluster, Redis as IoRedis } from 'ioredis';
 import { Redis as Valkey, Cluster as ValkeyCluster } from 'iovalkey';
@@ -16,9 +16,9 @@ export interface ConnectedClient {
   expire(key: string, seconds: number): Promise<number>;
   ttl(key: string): Promise<number>;
   mget(keys: readonly string[]): Promise<readonly (string | null)[]>;
-  /** All matching keys, by the client's own scan of a whole server or cluster. */
+  /** Returns all matching keys, using the client's own scan of the whole server or cluster. */
   scan(match: string): Promise<readonly string[]>;
-  /** Sends all commands without waiting in between. Their keys are in one slot. */
+  /** Sends all commands as a pipeline. Their keys must be in one slot. */
   pipeline(commands: readonly Words[]): Promise<readonly unknown[]>;
   close(): void;
 }
@@ -26,7 +26,9 @@ export interface ConnectedClient {
 export interface ClientKind {
   readonly name: string;
   readonly isCluster: boolean;
-  /** `onError` gets errors that the client reports outside of replies. */
+  /**
+   * Connects a client. `onError` receives the errors that the client reports outside of replies.
+   */
   connect(
     nodes: readonly RunningNode[],
     onError: (error: unknown) => void,
@@ -76,7 +78,9 @@ function urlOf(node: RunningNode | undefined): string {
   return (node as RunningNode).url;
 }
 
-/** Nothing for nodes without TLS: then the clients are tried on their defaults. */
+/**
+ * Returns no options for a node without TLS, so that the clients are tested with their defaults.
+ */
 function tlsOf(node: RunningNode | undefined) {
   return node?.tls === undefined ? {} : { tls: { ca: caOf(node) } };
 }

@@ -8,8 +8,8 @@
 //     await cluster.restart(1);
 //   });                                                  // stops the cluster, even after a failure
 //
-// Only processes that were started here are ended, by their pid. They also end with this process,
-// however it ends: through the IPC channel, or at the latest in its exit handler.
+// The fixture only kills processes that it started, by pid. The nodes also exit when this process
+// exits for any reason: through the IPC channel, or at the latest in the exit handler.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,28 +26,33 @@ import type { ClusterStatus } from '../../src/node/store.ts';
 import { freePorts } from './free-ports.ts';
 import { until } from './until.ts';
 
-/** `npm test` builds the program first, which halves the time of each start. */
+/** `npm test` builds the program first, which halves the startup time of each node. */
 export const PROGRAM =
   process.env.TESTED_PROGRAM ?? fileURLToPath(new URL('../../src/cli/kvorum.ts', import.meta.url));
 const READY_MS_MAX = 120_000;
-/** Longer than any request may take, so that the node decides about timeouts, not the client. */
+/**
+ * This timeout is longer than any request may take, so that the node times out before the client
+ * does.
+ */
 const REPLY_MS_MAX = 60_000;
 const LOG_LINES_SHOWN = 20;
 
 export interface ClusterOptions extends NodeFlags {
   readonly nodes: number;
-  /** Network and directory of each node; by default the loopback address of this machine. */
+  /** Network and directory of each node. Defaults to this machine's loopback address. */
   readonly sites?: readonly NodeSite[];
-  /** The data center of each node; by default all are in one. */
+  /** The data center of each node. By default, all nodes are in one data center. */
   readonly dataCenters?: readonly string[];
   /** Text that is added to the configuration file, such as keyspaces. */
   readonly configuration?: string;
-  /** Stops the cluster when this test is over. Without it the caller calls stop(). */
+  /** The test after which the cluster is stopped. If omitted, the caller must call stop(). */
   readonly owner?: TestContext;
 }
 
 interface NodeFlags {
-  /** The file of the program, for clusters of another release; by default that of this checkout. */
+  /**
+   * Path of the program, for clusters of another release. Defaults to the program in this checkout.
+   */
   readonly program?: string;
   /** Additional flags of `kvorum start` for every node. */
   readonly flags?: readonly string[];
@@ -56,7 +61,7 @@ interface NodeFlags {
   /** Environment variables of the nodes, in addition to those of this process. */
   readonly env?: Readonly<Record<string, string>>;
   /**
-   * Milliseconds until a node that is not ready has failed; by default two minutes, for busy
+   * Startup timeout of a node, in milliseconds. Defaults to two minutes, to allow for busy
    * machines.
    */
   readonly readyMsMax?: number;
@@ -70,9 +75,9 @@ export interface NodeSite {
   readonly host: string;
   /** Address of the peer port. */
   readonly peerHost: string;
-  /** Command that runs another command there: `ip netns exec …`. */
+  /** Command prefix that runs a program at this site, such as `ip netns exec …`. */
   readonly launcher: readonly string[];
-  /** Data directory; by default a temporary one. */
+  /** Data directory. Defaults to a temporary directory. */
   readonly directory?: string;
 }
 
@@ -80,11 +85,11 @@ const HERE: NodeSite = { host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [] 
 
 export interface RunningCluster {
   readonly nodes: readonly RunningNode[];
-  /** Holds the data directories; removed by stop(). */
+  /** Parent of the data directories. stop() removes it. */
   readonly directory: string;
-  /** Resolves when the process has ended. */
+  /** Sends a signal to a node and resolves when its process has exited. */
   kill(index: number, signal?: NodeJS.Signals): Promise<void>;
-  /** Starts a node that has ended with its old ports and data. Resolves when it is ready. */
+  /** Restarts a stopped node with its previous ports and data. Resolves when the node is ready. */
   restart(index: number): Promise<void>;
   /**
    * Starts another node, which joins by asking the node with this index, or the first. It is the
@@ -93,7 +98,7 @@ export interface RunningCluster {
   join(asked?: number, ...flags: readonly string[]): Promise<RunningNode>;
   /** Opens a connection to the Redis port of a node. */
   connect(index: number, options?: ConnectionOptions): Promise<RespConnection>;
-  /** Ends every process and removes the data. */
+  /** Kills every node and removes the data. */
   stop(): Promise<void>;
 }
 
@@ -109,17 +114,17 @@ export class RunningNode {
   readonly peerPort: number;
   readonly directory: string;
   readonly site: NodeSite;
-  /** What start() runs: a test of upgrades changes it. */
+  /** The program that start() runs. Upgrade tests change it. */
   program: string;
-  /** Variables for start(): a test that changes settings changes them. */
+  /** Environment variables for start(). Tests may change them between restarts. */
   env: Readonly<Record<string, string>>;
-  /** How clients of this fixture connect; undefined: without TLS. */
+  /** TLS options for this fixture's clients, or undefined for plaintext. */
   tls: ConnectionOptions['tls'];
   readonly #flags: readonly string[];
   readonly #runtimeFlags: readonly string[];
   readonly #readyMsMax: number;
   #process: ChildProcess | undefined;
-  /** Whether this fixture ends it. */
+  /** Whether the fixture is stopping the process on purpose. */
   #isEnding = false;
   #log = '';
 
@@ -141,7 +146,7 @@ export class RunningNode {
     return this.#process?.pid;
   }
 
-  /** What it logged since its last start. */
+  /** The node's log output since its last start. */
   get log(): string {
     return this.#log;
   }
@@ -159,12 +164,12 @@ export class RunningNode {
     return joinAddress(this.site.host, this.port);
   }
 
-  /** Opens a connection to its Redis port. */
+  /** Opens a connection to the node's Redis port. */
   connect(how: ConnectionOptions = {}): Promise<RespConnection> {
     return RespConnection.open(this.address, { tls: this.tls, timeoutMs: REPLY_MS_MAX, ...how });
   }
 
-  /** Resolves when the process says that it is ready. */
+  /** Starts the process and resolves when it reports that it is ready. */
   async start(): Promise<void> {
     const program = [process.execPath, ...this.#runtimeFlags, this.program];
     const start = ['start', ...this.#flags, '--stop-with-parent'];
@@ -186,7 +191,7 @@ export class RunningNode {
     const ended = once(child, 'close', { signal: late }).then(([code, signal]) => {
       throw new Error(`${this.name} ended (${code ?? signal})`);
     });
-    // The later of the two has no effect.
+    // Ignores the rejection if the node became ready first.
     ended.catch(() => undefined);
     try {
       await Promise.race([ready, ended]);
@@ -205,7 +210,7 @@ export class RunningNode {
     return this.#log.trimEnd().split('\n').slice(-LOG_LINES_SHOWN).join('\n');
   }
 
-  /** Resolves when this node takes `count` members, with itself, for alive. */
+  /** Resolves when this node considers `count` members alive, including itself. */
   async sees(count: number): Promise<void> {
     await until(`${this.name} sees ${count} nodes`, async () => {
       const { members } = (await (
@@ -225,7 +230,7 @@ export class RunningNode {
   }
 }
 
-/** Resolves when every node is ready. */
+/** Starts a cluster and resolves when every node is ready. */
 export async function startCluster(options: ClusterOptions): Promise<RunningCluster> {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-cluster-'));
   const first = await freePorts(options.nodes);
@@ -296,7 +301,7 @@ export interface CommandInput {
   readonly onStderr?: () => void;
 }
 
-/** Runs `kvorum …args` until it ends. After a minute it is killed, and `code` is null. */
+/** Runs `kvorum …args` to completion. After a minute the process is killed, and `code` is null. */
 export async function runKvorum(
   args: readonly string[],
   { stdin = '', env = {}, cwd, onStderr }: CommandInput = {},
@@ -308,7 +313,7 @@ export async function runKvorum(
     killSignal: 'SIGKILL',
   });
   living.add(child);
-  child.stdin.on('error', () => undefined); // it may end before it has read everything
+  child.stdin.on('error', () => undefined); // the process may exit before it has read all input
   child.stdin.end(stdin);
   const closed = once(child, 'close');
   let stderr = '';
@@ -326,7 +331,7 @@ export function addressOf(port: number): Address {
   return joinAddress('127.0.0.1', port);
 }
 
-/** Removes the user's own settings of Kvorum from the environment. */
+/** Returns the environment without the user's own KVORUM_* variables. */
 function cleanEnvironment(): NodeJS.ProcessEnv {
   const isOurs = ([name]: [string, unknown]) => name.startsWith('KVORUM_');
   const entries = Object.entries(process.env).filter((entry) => !isOurs(entry));

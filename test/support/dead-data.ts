@@ -1,4 +1,5 @@
-// Fills real nodes with data that dies, and waits for their directories to shrink.
+// Fills real nodes with data that expires or is deleted, and waits for their data directories to
+// shrink.
 
 import { equal } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -11,7 +12,7 @@ import { until } from './until.ts';
 export interface DeadData {
   readonly totalBytes: number;
   readonly valueBytes: number;
-  /** Without it, the keys are deleted. */
+  /** Time to live of the keys. If omitted, the keys are deleted instead. */
   readonly ttlSeconds?: number;
 }
 
@@ -42,7 +43,7 @@ export async function writeDeadData(cluster: RunningCluster, data: DeadData): Pr
   }
 }
 
-/** Rejects unless the directory of each node has at most `bytesMax` within `msMax`. */
+/** Waits until each node's data directory is at most `bytesMax` in size. Rejects after `msMax`. */
 export async function untilShrunk(
   nodes: readonly RunningNode[],
   { bytesMax, msMax }: { readonly bytesMax: number; readonly msMax: number },

@@ -1,5 +1,5 @@
-// Checks HTTP answers against the OpenAPI document of the node, so that a client that was generated
-// from it meets only statuses, headers and fields that it knows.
+// Checks HTTP responses against the node's OpenAPI document, so that a client generated from the
+// document only encounters statuses, headers and fields that it knows.
 
 import { ok } from 'node:assert/strict';
 import { Errors } from 'typebox/schema';
@@ -21,12 +21,12 @@ export interface ApiDocument {
   readonly components: { readonly schemas: Readonly<Record<string, Schema>> };
 }
 
-/** Headers that the document must list. Other headers are common to all answers. */
+/** Headers that the document must list. Other headers are common to all responses. */
 const TELLING = /^(x-kvorum-.*|etag|location|content-range|retry-after)$/;
 
 /**
- * Throws if the document does not describe the answer. Paths and methods that it does not contain
- * are accepted.
+ * Throws if the document does not describe the response. Paths and methods that are not in the
+ * document are ignored.
  */
 export async function mustBeDescribed(
   { paths, components }: ApiDocument,

@@ -1,5 +1,5 @@
-// Installs an earlier release from the history of this repository, so that tests can run its nodes
-// beside those of the checkout.
+// Installs an earlier release from this repository's history, so that tests can run its nodes
+// alongside nodes of the current checkout.
 
 import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
@@ -11,12 +11,18 @@ import { promisify } from 'node:util';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const COMMAND_MS_MAX = 5 * 60_000;
-/** The nodes run on the Node.js of the tests, so the release needs only its packages. */
+/**
+ * The nodes use the same Node.js as the tests, so only the release's runtime dependencies are
+ * installed.
+ */
 const NPM = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
 
 const run = promisify(execFile);
 
-/** Returns the path of its program, which is removed when the test is over. */
+/**
+ * Installs the release and returns the path of its program. The installation is removed after the
+ * test.
+ */
 export async function installRelease(commit: string, owner: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-release-'));
   owner.after(() => rm(directory, { recursive: true, force: true }));

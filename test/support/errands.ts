@@ -1,10 +1,10 @@
-// Clients that use what Load does not: commands with options or several keys, siblings, merge
-// functions, and a keyspace of which some nodes hold no copy. Each client goes on until it is
-// stopped. It writes through one node and reads through another one, and expects one exact answer,
-// because nobody else has its keys.
+// Clients for the features that Load does not cover: commands with options or multiple keys,
+// siblings, merge functions, and a keyspace that is not replicated on every node. Each client runs
+// until it is stopped. It writes through one node, reads through another, and expects an exact
+// response, because no other client uses its keys.
 //
-// A request that fails ends the round of its client. The next round begins with other keys, so
-// nothing is expected of a write with unknown outcome.
+// A failed request ends the client's current round. The next round uses different keys, so nothing
+// is expected of a write with an unknown outcome.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -14,7 +14,7 @@ import type { RespConnection } from '../../src/client/resp-connection.ts';
 import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
 import { type Complaint, PATIENT } from './load.ts';
 
-/** What the cluster needs in its configuration. */
+/** Keyspaces that the cluster's configuration must contain. */
 export const ERRAND_KEYSPACES = `
 [[keyspaces]]
 number = 1
@@ -36,19 +36,19 @@ w = 2
 
 const KEYS_PER_CLIENT = 20;
 const SECONDS = 10_000;
-/** Clients that try again at once would take the processor time that a starting node needs. */
+/** Delay before a retry. Immediate retries would use the CPU time that a starting node needs. */
 const RETRY_MS = 50;
 
-/** The request got no answer, or an error. The complaint is recorded. */
+/** Thrown when a request gets an error or no response. The failure has already been recorded. */
 class Failed extends Error {}
 
 export class Errands {
-  /** Answers other than the expected one. */
+  /** Descriptions of unexpected responses. */
   readonly mistakes: string[] = [];
   rounds = 0;
   readonly #cluster: RunningCluster;
   readonly #running: Promise<unknown>;
-  /** Path of a key, and its values. */
+  /** Maps a key's URL path to its expected values. */
   readonly #stored = new Map<string, readonly string[]>();
   #complaints: Complaint[] = [];
   #isStopping = false;
@@ -60,7 +60,7 @@ export class Errands {
     this.#running = Promise.all(pairs.map(([a, b]) => this.#run(a, b)));
   }
 
-  /** The errors since the last call. */
+  /** Returns and clears the errors recorded since the last call. */
   takeComplaints(): Complaint[] {
     const complaints = this.#complaints;
     this.#complaints = [];
@@ -72,7 +72,7 @@ export class Errands {
     await this.#running;
   }
 
-  /** Reads through one node what was stored last, and returns what is wrong. */
+  /** Reads the last stored value of every key through one node, and returns the mismatches. */
   async mistakesThrough(node: number): Promise<string[]> {
     const wrong: string[] = [];
     for (const [path, expected] of this.#stored) {
@@ -122,7 +122,7 @@ export class Errands {
     }
   }
 
-  /** Two writers who have read the same, and do not know of each other. */
+  /** Writes two concurrent values with the same context and checks that both are kept. */
   async #writeSiblings(a: number, b: number, path: string, round: number): Promise<void> {
     this.#stored.delete(path);
     const values = [`["left ${round}"]`, `["right ${round}"]`] as const;
@@ -136,7 +136,10 @@ export class Errands {
     this.#stored.set(path, expected);
   }
 
-  /** Of three nodes one has no copy, and forwards the request. */
+  /**
+   * Writes and reads a key with N=2. One of the three nodes has no replica and forwards the
+   * request.
+   */
   async #writePair(a: number, b: number, path: string, value: string): Promise<void> {
     this.#stored.delete(path);
     const written = await this.#put(a, path, value);
@@ -163,7 +166,7 @@ export class Errands {
     });
   }
 
-  /** Returns the context of what was written. */
+  /** Writes a value and returns the context of the write. */
   async #put(node: number, path: string, body: string, context?: string): Promise<string> {
     const headers: Record<string, string> =
       context === undefined ? {} : { 'x-kvorum-context': context };
@@ -171,7 +174,10 @@ export class Errands {
     return response.context;
   }
 
-  /** Siblings, merged or not, are lists with one element; the result has them all. */
+  /**
+   * Reads a key. Each sibling is a JSON list, and the result contains the elements of all siblings,
+   * whether or not they were merged.
+   */
   async #get(node: number, path: string, after?: string) {
     const headers: Record<string, string> = { accept: 'application/json' };
     if (after !== undefined) headers['x-kvorum-context'] = after;

@@ -1,7 +1,7 @@
-// A software switch between real node processes, which can lose, delay and block frames. Nodes send
-// it their Ethernet frames in UDP datagrams (VXLAN, RFC 7348: eight bytes before the frame), and
-// get the frames that are addressed to them. The kernels at both ends do the rest, so a lost frame
-// is a lost packet of a real TCP connection.
+// A software switch between real node processes that can drop, delay and block frames. Nodes send
+// their Ethernet frames to the relay in UDP datagrams (VXLAN, RFC 7348: an 8-byte header before the
+// frame), and receive the frames addressed to them. The kernels at both ends do the rest, so a
+// dropped frame is a lost packet of a real TCP connection.
 //
 //   node ── vxlan ──> relay: blocked? lost? delayed? ──> vxlan ── node
 
@@ -13,7 +13,7 @@ import { sealTcp } from './tcp-checksum.ts';
 export interface LinkQuality {
   /** Probability that a frame is lost. */
   readonly lossRate: number;
-  /** Minimum delay of a frame, and the range of the random delay on top, in milliseconds. */
+  /** Minimum delay of a frame, and the range of additional random delay, in milliseconds. */
   readonly delayMs: number;
   readonly jitterMs: number;
 }
@@ -21,7 +21,7 @@ export interface LinkQuality {
 export const PERFECT_LINKS: LinkQuality = { lossRate: 0, delayMs: 0, jitterMs: 0 };
 
 const HEADER_BYTES = 8;
-/** Last bit of the first byte of a hardware address: the frame is for all nodes. */
+/** The lowest bit of the first byte of a MAC address. If it is set, the frame goes to all nodes. */
 const GROUP_BIT = 1;
 /** Offset of the node's number in addresses made by hardwareAddress(). */
 const NUMBER_AT = HEADER_BYTES + 5;
@@ -32,14 +32,14 @@ export class FrameRelay {
   readonly #hosts: readonly string[];
   readonly #closed = new Set<string>();
   #quality = PERFECT_LINKS;
-  /** Number of frames that were lost by chance or because the way was blocked. */
+  /** Number of frames that were dropped at random or because their link was blocked. */
   lost = 0;
 
   private constructor(socket: Socket, hosts: readonly string[]) {
     this.#socket = socket;
     this.#hosts = hosts;
     socket.on('message', (datagram, { address }) => this.#take(datagram, hosts.indexOf(address)));
-    // Reports that a node is gone are of no interest.
+    // Ignores errors about unreachable nodes.
     socket.on('error', () => undefined);
   }
 
@@ -58,7 +58,7 @@ export class FrameRelay {
     this.#socket.close();
   }
 
-  /** Applies to every frame from now on. */
+  /** Sets the link quality for all subsequent frames. */
   set quality(quality: LinkQuality) {
     this.#quality = quality;
   }
@@ -94,7 +94,7 @@ export class FrameRelay {
 }
 
 /**
- * Hardware address of a node: locally administered (IEEE 802), with the node's number in the last
+ * Returns a node's MAC address: locally administered (IEEE 802), with the node's number in the last
  * byte.
  */
 export function hardwareAddress(node: number): string {

@@ -1,5 +1,6 @@
-// Ports for the nodes that a test starts. Each test process has a hundred of its own, and listens
-// on the last of them for as long as it runs, so that no other one takes the same hundred.
+// Allocates ports for the nodes that a test starts. Each test process reserves a block of 100 ports
+// by listening on the block's last port for as long as it runs, so that no other process uses the
+// same block.
 
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
@@ -7,7 +8,7 @@ import { createServer } from 'node:net';
 import { firstTakenPort } from '../../src/cli/dev/dev-layout.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
 
-/** Ports for which freePorts() was asked: perhaps nobody listens on them yet. */
+/** Ports that freePorts() has already allocated, and on which nothing may be listening yet. */
 const given = new Set<number>();
 let ownHundred: Promise<number> | undefined;
 
@@ -31,8 +32,8 @@ export async function freePorts(nodes: number): Promise<number> {
 
 async function takeHundred(): Promise<number> {
   for (let attempt = 0; attempt < 1_000; attempt++) {
-    // Below the ephemeral port range of the kernel. HTTP and peer ports are in the two thousands
-    // that follow.
+    // Stays below the kernel's ephemeral port range. HTTP and peer ports are in the following 2,000
+    // ports.
     const start = 3_000 * randomInt(4, 10) + 100 * randomInt(10);
     const guard = createServer()
       .unref()
@@ -41,7 +42,7 @@ async function takeHundred(): Promise<number> {
       await once(guard, 'listening');
       return start;
     } catch {
-      // Another test process has this hundred.
+      // Another test process has reserved this block.
     }
   }
   throw new Error('no free ports');

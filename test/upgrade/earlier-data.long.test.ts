@@ -20,7 +20,10 @@ import { PATIENT } from '../support/load.ts';
 type Entries = readonly (readonly [key: string, value: string])[];
 
 interface Contents {
-  /** By the name of the keyspace. GET returns the latest of several siblings. */
+  /**
+   * Maps a keyspace name to its entries. For a key with siblings, the value is the latest sibling,
+   * which GET returns.
+   */
   readonly keyspaces: Readonly<Record<string, Entries>>;
   /** The keys of the default keyspace that expire at EXPIRES_AT. */
   readonly expiring: readonly string[];
@@ -33,7 +36,7 @@ const range = (count: number) => Array.from({ length: count }, (_, i) => i);
 const PLAIN: Entries = range(2_000)
   .filter((i) => i % 10 !== 0)
   .map((i) => [`k:${i}`, `value-${i}`]);
-/** Two concurrent writes of each key. */
+/** Numbers of the keys that received two concurrent writes. */
 const CONFLICTS = [1, 2, 3];
 const SIBLINGS: Entries = CONFLICTS.map((i) => [`sib:${i}`, `["two${i}"]`]);
 const MERGED: Entries = CONFLICTS.map((i) => [`sib:${i}`, `["one${i}","two${i}"]`]);
@@ -88,7 +91,7 @@ test('the data of 967a4e78, after a node has joined and left', async (t) => {
   const [first, second] = release.connections as [RespConnection, RespConnection];
   await t.test('every key is there', () => expectContents(release, CONTENTS_967A4E78));
 
-  await t.test('counters continue, and the user and the function exist', async () => {
+  await t.test('counters keep counting, and the user and the function exist', async () => {
     equal(await first.send('INCR', 'count:0'), 1_002);
     equal(String(await second.send('FCALL', 'peek', 1, 'k:2')), 'value-2');
     const login = { user: 'shop', password: 'shop-secret' };
@@ -122,7 +125,8 @@ async function expectContents(release: OpenRelease, contents: Contents): Promise
         keys.map((key, i) => [key, text(values[i])]),
         entries,
       );
-      // A listing covers all nodes. It shows that no deleted or expired key has come back.
+      // KEYS covers all nodes, so one listing is enough to show that no deleted or expired key has
+      // reappeared.
       if (connection !== release.connections[0]) continue;
       const listed = (await connection.send('KEYS', '*')) as Buffer[];
       deepEqual(listed.map(text).sort(), keys.sort());
@@ -141,9 +145,9 @@ async function expectContents(release: OpenRelease, contents: Contents): Promise
 }
 
 interface OpenRelease {
-  /** Holds the unpacked archive. */
+  /** Directory that contains the unpacked archive. */
   readonly directory: string;
-  /** One for each node. */
+  /** One connection per node. */
   readonly connections: readonly RespConnection[];
   readonly httpUrls: readonly string[];
 }

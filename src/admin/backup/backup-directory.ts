@@ -1,10 +1,12 @@
-// The directory of a backup. It may have several backups of one cluster, which share data files:
+// The layout of a backup directory. It may hold several backups of one cluster, which share data
+// files:
 //
-//   backup-0001.json …       a manifest for each backup: what it has, and the files that it needs
+//   backup-0001.json …       one manifest per backup: its contents and the files that it needs
 //   slots-000001.kvslots …   data files (slot-file.ts)
 //
-// The manifest is written last, so an interrupted backup is none. Its finished data files serve the
-// next one. Of a slot that stands in several files of a manifest, the last counts.
+// The manifest is written last, so an interrupted backup does not count as a backup. The next
+// backup reuses its finished data files. If a slot is in several files of a manifest, the last file
+// wins.
 
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
@@ -20,25 +22,28 @@ import { damaged, type NamedFile, readIndex, type StoredPart, temporaryName } fr
 
 export interface Manifest {
   readonly format: 1;
-  /** 1, 2, 3 … in the order of time. */
+  /** Sequence number of the backup, starting at 1. */
   readonly number: number;
   readonly clusterId: string;
-  /** Absent if the cluster had none; see backup-origin.ts. */
+  /** Absent if the cluster had no UUID; see backup-origin.ts. */
   readonly clusterUuid?: string | undefined;
-  /** Release of Kvorum that wrote it. */
+  /** The Kvorum release that wrote the backup. */
   readonly release: string;
-  /** ISO 8601. Every write that was acknowledged before is in the backup. */
+  /** Start time, in ISO 8601. Every write acknowledged before it is in the backup. */
   readonly begunAt: string;
   readonly endedAt: string;
   readonly keyspaces: readonly SavedKeyspace[];
-  /** In the order of their numbers. */
+  /** The data files, in ascending order of their numbers. */
   readonly files: readonly NamedFile[];
-  /** Absent, like their checksum, in the backups of release 967a4e78. */
+  /**
+   * Users, libraries and keyspace definitions. They and their checksum are absent in backups of
+   * release 967a4e78.
+   */
   readonly definitions?: SavedDefinitions;
   readonly definitionsSha256?: string;
 }
 
-/** What a cluster holds besides keys. */
+/** The users, function libraries and keyspace definitions of a cluster. */
 export interface SavedDefinitions extends Definitions {
   readonly keyspaces: readonly ClusterKeyspace[];
 }
@@ -47,16 +52,19 @@ export interface SavedKeyspace {
   readonly number: KeyspaceNumber;
   readonly name: string;
   readonly conflictRule: string;
-  /** With a live value. */
+  /** Number of keys with a live value. */
   readonly keys: number;
-  /** Size of the copies. */
+  /** Total size of the stored objects. */
   readonly bytes: number;
 }
 
 const FORMAT = 1;
 const MANIFEST = /^backup-(\d{4,})\.json$/;
 const DATA_FILE = /^slots-(\d{6,})\.kvslots$/;
-/** A lock, what an interrupted backup leaves behind, and what the root of a volume contains. */
+/**
+ * Other allowed entries: lock files, temporary files of an interrupted backup, and `lost+found` in
+ * the root of a volume.
+ */
 const OTHERS = /^lock\.|\.new$|^lost\+found$/;
 
 export function manifestName(number: number): string {
@@ -71,7 +79,7 @@ export function hashDefinitions(definitions: SavedDefinitions): string {
   return createHash('sha256').update(JSON.stringify(definitions)).digest('hex');
 }
 
-/** The manifest for printing: definitions appear by name only, without password hashes. */
+/** Returns the manifest for printing: definitions appear by name only, without password hashes. */
 export function withoutSecrets<Whole extends Manifest>({ definitions, ...manifest }: Whole) {
   if (definitions === undefined) return manifest;
   const users = definitions.users.map(({ name }) => name);
@@ -79,17 +87,17 @@ export function withoutSecrets<Whole extends Manifest>({ definitions, ...manifes
 }
 
 export interface BackupDirectory {
-  /** The earliest first. */
+  /** The manifests, oldest first. */
   readonly manifests: readonly Manifest[];
-  /** Names of all data files, in order, whether a manifest needs them or not. */
+  /** Names of all data files, in order, including unreferenced ones. */
   readonly dataFiles: readonly string[];
-  /** What an interrupted backup has left unfinished. */
+  /** Temporary files left by an interrupted backup. */
   readonly leftovers: readonly string[];
 }
 
 /**
- * Rejects with BAD_OPTION if the directory is missing or is something else, with NEWER_FORMAT, and
- * with CORRUPTION if a manifest cannot be read.
+ * Reads a backup directory. Rejects with BAD_OPTION if it is missing or is not a backup directory,
+ * with NEWER_FORMAT, and with CORRUPTION if a manifest is unreadable.
  */
 export async function readBackups(directory: string): Promise<BackupDirectory> {
   const names = await readdir(directory).catch((error) => {
@@ -134,23 +142,26 @@ export async function writeManifest(disk: Disk, manifest: Manifest): Promise<voi
   await disk.syncDirectory();
 }
 
-/** The number in the name of a data file. */
+/** Returns the sequence number in a data file's name. */
 export function numberOf(dataFile: string): number {
   return Number(DATA_FILE.exec(dataFile)?.[1] ?? 0);
 }
 
-/** The valid parts of each slot, by keyspace: those of the last file that has the slot. */
+/**
+ * Index of the current parts of each slot, by keyspace. The current parts are those in the last
+ * file that contains the slot.
+ */
 export class SavedSlots {
   readonly #slots = new Map<KeyspaceNumber, Map<Slot, StoredPart[]>>();
 
-  /** Rejects with CORRUPTION. */
+  /** Builds the index from the data files. Rejects with CORRUPTION. */
   static async read(directory: string, files: readonly string[]): Promise<SavedSlots> {
     const saved = new SavedSlots();
     for (const file of files) saved.add(await readIndex(directory, file));
     return saved;
   }
 
-  /** Adds the parts of one file, which replace those of earlier files. */
+  /** Adds the parts of one file, which replace the same slots' parts from earlier files. */
   add(parts: readonly StoredPart[]): void {
     for (const part of parts) {
       const slots = this.of(part.keyspace);
@@ -171,14 +182,17 @@ export class SavedSlots {
     return parts.reduce((digest, part) => digest ^ part.digest, 0n);
   }
 
-  /** Whether the file has a part that is valid. */
+  /** Returns whether the file contains any current part. */
   needs(file: string): boolean {
     return [...this.#slots.values()].some((slots) => {
       return slots.values().some((parts) => parts[0]?.file === file);
     });
   }
 
-  /** Nothing if the keyspace never had a key. */
+  /**
+   * Returns the keyspace's summary for the manifest, or an empty array if the keyspace never had a
+   * key.
+   */
   summaryOf({ number, name, conflictRule }: ClusterKeyspace): SavedKeyspace[] {
     const parts = [...this.of(number).values()].flat();
     const keys = parts.reduce((sum, part) => sum + part.keys, 0);

@@ -1,10 +1,10 @@
-// Whether a backup is one of the cluster that is being backed up. `--keep` deletes only such
-// backups, and only such a backup is the base of an incremental one.
+// Determines whether a backup belongs to the cluster that is being backed up. Only such backups are
+// deleted by `--keep` or used as the base of an incremental backup.
 //
-// The UUID of a cluster settles the question. Manifests of release 967a4e78, and of clusters that
-// have no UUID yet, have only the cluster id, which all clusters with the same configuration share.
-// Such a backup counts as the cluster's own if the cluster still has one of its copies byte for
-// byte: a copy names the node, the incarnation and the millisecond of its write.
+// The cluster UUID is decisive. Manifests of release 967a4e78, and of clusters without a UUID yet,
+// have only the cluster id, which all clusters with the same configuration share. Such a backup
+// belongs to the cluster if the cluster still has one of its objects byte for byte, because an
+// object records the node, incarnation and millisecond of its write.
 
 import { KvorumError } from '../../base/errors.ts';
 import { readCopies } from '../../node/store.ts';
@@ -12,14 +12,16 @@ import { type Manifest, SavedSlots } from './backup-directory.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import { readParts, type StoredPart } from './slot-file.ts';
 
-/** How many slots of a keyspace are searched for a common copy, with one request each. */
+/**
+ * Number of slots per keyspace that are searched for an identical object, with one request each.
+ */
 const SLOTS_SAMPLED = 16;
 
 export function hasSameUuid({ clusterUuid }: Manifest, cluster: ClusterCopies): boolean {
   return clusterUuid !== undefined && clusterUuid === cluster.clusterUuid;
 }
 
-/** Throws FOREIGN_DIRECTORY if a backup is certainly one of another cluster. */
+/** Throws FOREIGN_DIRECTORY if any backup certainly belongs to another cluster. */
 export function refuseOtherCluster(
   directory: string,
   manifests: readonly Manifest[],
@@ -37,7 +39,10 @@ export function refuseOtherCluster(
   throw new KvorumError('FOREIGN_DIRECTORY', message, fix);
 }
 
-/** Whether the backup is proven to be the cluster's own. Rejects with the errors of the cluster. */
+/**
+ * Returns whether the backup provably belongs to the cluster. Rejects if a request to the cluster
+ * fails.
+ */
 export async function isOwnBackup(
   directory: string,
   manifest: Manifest,
@@ -48,7 +53,8 @@ export async function isOwnBackup(
     const names = manifest.files.map(({ name }) => name);
     const saved = await SavedSlots.read(directory, names);
     for (const keyspace of await cluster.keyspaces()) {
-      // The times of a linearizable keyspace are terms and counters, which two clusters may share.
+      // Timestamps in a linearizable keyspace are terms and counters, which may coincide in two
+      // clusters.
       if (keyspace.isLinearizable) continue;
       for (const part of await sampleSlots(saved, keyspace, cluster)) {
         const bytes = await readParts(directory, [part]);
@@ -58,7 +64,7 @@ export async function isOwnBackup(
       }
     }
   } catch (error) {
-    // A damaged backup proves nothing, and must not prevent a new one.
+    // A corrupt backup proves nothing, and must not prevent a new backup.
     if (!(error instanceof KvorumError && ['CORRUPTION', 'BAD_BYTES'].includes(error.code))) {
       throw error;
     }
@@ -66,7 +72,7 @@ export async function isOwnBackup(
   return false;
 }
 
-/** The first parts of some slots, those first that seem unchanged. */
+/** Returns the first part of each sampled slot, preferring slots whose digest is unchanged. */
 async function sampleSlots(
   saved: SavedSlots,
   { name, number }: ClusterKeyspace,

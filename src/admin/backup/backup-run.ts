@@ -1,5 +1,5 @@
-// One backup: compares the digests of all slots with what the directory has, and fetches the slots
-// that differ. What an interrupted backup has finished counts as what the directory has.
+// Runs one backup: compares the digests of all slots with the backup directory and fetches the
+// slots that differ. Files finished by an interrupted backup are reused.
 
 import { hasCode, messageOf } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -21,7 +21,7 @@ import { isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import { checkFile, hashOf, type NamedFile, SlotFileWriter } from './slot-file.ts';
 
-/** What was fetched for a backup. */
+/** Counts of the data fetched for a backup. */
 export interface Fetched {
   slots: number;
   keys: number;
@@ -30,33 +30,38 @@ export interface Fetched {
 
 export interface BackupReport extends Manifest {
   readonly fetched: Fetched;
-  /** Numbers of the backups that `keep` has spared, because they may be of another cluster. */
+  /**
+   * Numbers of the backups that `keep` did not delete, because they may belong to another cluster.
+   */
   readonly spared: readonly number[];
-  /** Why files of the previous backup were fetched again. */
+  /** Corruption found in files of the previous backup, whose slots were fetched again. */
   readonly damage: readonly string[];
 }
 
 export interface BackupOrder {
   readonly directory: string;
-  /** Of the same directory, and locked. */
+  /** The locked disk of `directory`. */
   readonly disk: Disk;
   readonly cluster: ClusterCopies;
   readonly progress: Progress;
-  /** Number of backups to keep; undefined: all. */
+  /** Number of backups to keep; undefined keeps all. */
   readonly keep?: number | undefined;
-  /** Whether the operator states that backups without a cluster UUID are of this cluster. */
+  /** Whether the operator asserts that backups without a cluster UUID belong to this cluster. */
   readonly adoptsAll?: boolean | undefined;
 }
 
-/** A data file ends after this size: what is finished need not be fetched again. */
+/**
+ * Size at which a data file is closed. Closed files need not be fetched again after an
+ * interruption.
+ */
 const FILE_BYTES = 64 * 1024 * 1024;
 const DIGEST_BYTES = 8;
-/** They have at most 12 KB in the path of a request. */
+/** Maximum number of slots per request. Their list takes at most 12 KB in the request path. */
 const SLOTS_ASKED = 2_048;
 
 /**
- * Rejects with FOREIGN_DIRECTORY if the directory is that of another cluster, and with the errors
- * of the cluster, the disk and the files.
+ * Creates a backup. Rejects with FOREIGN_DIRECTORY if the directory belongs to another cluster, and
+ * with any cluster, disk or file error.
  */
 export async function backUp(order: BackupOrder): Promise<BackupReport> {
   const { directory, disk, cluster } = order;
@@ -69,7 +74,7 @@ export async function backUp(order: BackupOrder): Promise<BackupReport> {
   const { files, damage } = await usableFiles(directory, found, isBase ? last.files : []);
   const names = files.map(({ name }) => name);
   const saved = await SavedSlots.read(directory, names);
-  // The name of a file that is missing must not be used again: a manifest still has its hash.
+  // The name of a missing file must not be reused, because a manifest still has its hash.
   const listed = found.manifests.flatMap((each) => each.files.map(({ name }) => name));
   const lastNumber = [...found.dataFiles, ...listed]
     .map(numberOf)
@@ -77,7 +82,8 @@ export async function backUp(order: BackupOrder): Promise<BackupReport> {
   const fetching = new Fetching(order, saved, lastNumber);
   const keyspaces = await cluster.keyspaces();
   const fetched = await fetching.run(keyspaces);
-  // After the keys: a node that has heard a quorum knows the latest users and libraries too.
+  // Definitions are read after the keys, because a node that has reached a quorum also knows the
+  // latest users and libraries.
   const definitions = { ...(await cluster.definitions()), keyspaces };
   const manifest: Manifest = {
     format: 1,
@@ -102,8 +108,9 @@ async function isOwn({ directory, cluster, adoptsAll }: BackupOrder, manifest: M
 }
 
 /**
- * The files of `base` that are still intact, and the files that an interrupted backup has finished
- * since. The slots of a damaged file are fetched again, or the new backup could not be restored.
+ * Returns the intact files of `base` plus the files that an interrupted backup has finished since.
+ * Corrupt files are left out so that their slots are fetched again; otherwise the new backup could
+ * not be restored.
  */
 async function usableFiles(
   directory: string,
@@ -127,14 +134,14 @@ async function usableFiles(
 }
 
 /**
- * Removes all but the latest backups, and the data files that no other backup needs. Resolves with
- * the numbers of the older backups that stay, because they may be of another cluster.
+ * Removes all but the latest backups, and the data files that are no longer referenced. Returns the
+ * numbers of the older backups that stay because they may belong to another cluster.
  */
 async function removeUnneeded(order: BackupOrder): Promise<number[]> {
   const { directory, disk, keep = Number.POSITIVE_INFINITY } = order;
   const { dataFiles, manifests } = await readBackups(directory);
   const spared: Manifest[] = [];
-  // The manifests go first: one that exists has all of its files.
+  // Manifests are removed first, so that every existing manifest has all of its files.
   for (const manifest of manifests.slice(0, -keep)) {
     const isDisposable = isEmpty(manifest) || (await isOwn(order, manifest));
     if (isDisposable) await disk.remove(manifestName(manifest.number));
@@ -153,9 +160,9 @@ function isEmpty({ files, definitions }: Manifest): boolean {
   );
 }
 
-/** Fetches what has changed into new data files. */
+/** Fetches the changed slots into new data files. */
 class Fetching {
-  /** The files that were finished. */
+  /** The finished data files. */
   readonly files: NamedFile[] = [];
   readonly #fetched: Fetched = { slots: 0, keys: 0, bytes: 0 };
   readonly #order: BackupOrder;
@@ -184,7 +191,7 @@ class Fetching {
       }
       await this.#endFile();
     } catch (error) {
-      // A full disk gets its room back.
+      // Removes the unfinished file, which frees space if the disk is full.
       await this.#writer?.abandon();
       throw error;
     } finally {
@@ -218,7 +225,10 @@ class Fetching {
     } while (from !== undefined);
   }
 
-  /** A slot is in one file as a whole. */
+  /**
+   * Returns the writer for the next page. A new file starts only at a slot boundary, so a slot
+   * never spans files.
+   */
   async #writerForMore(): Promise<SlotFileWriter> {
     const { disk } = this.#order;
     if (this.#writer?.isWhole && this.#writer.bytes >= FILE_BYTES) await this.#endFile();
@@ -238,7 +248,7 @@ class Fetching {
   }
 }
 
-/** Ascending slots as `0-99,105`. */
+/** Formats ascending slots as `0-99,105`. */
 export function slotsText(slots: readonly Slot[]): string {
   const runs: [Slot, Slot][] = [];
   for (const slot of slots) {

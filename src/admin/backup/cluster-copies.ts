@@ -1,5 +1,5 @@
-// The routes for backups as the command line uses them. Any node answers, so a request that fails
-// goes to the next one: a node may be restarted, or lost, while a backup runs.
+// The CLI's client for the backup routes of the HTTP API. Any node can serve them, so a failed
+// request is retried on the next node. A backup thus survives the restart or loss of a node.
 
 import { Readable } from 'node:stream';
 import { buffer, json } from 'node:stream/consumers';
@@ -22,14 +22,14 @@ export interface ClusterKeyspace extends Omit<Keyspace, 'merge'> {
 
 interface ClusterIdentity {
   readonly clusterId: string;
-  /** Absent until all members have run a release that has it. */
+  /** Absent until all members have run a release that supports cluster UUIDs. */
   readonly clusterUuid?: string | undefined;
 }
 
 export interface Digests {
-  /** 8 bytes for each slot. */
+  /** The slot digests, 8 bytes per slot. */
   readonly digests: Buffer;
-  /** For a restore that begins here. */
+  /** The node's time when the digests were read, which a restore uses as its start time. */
   readonly time: string;
 }
 
@@ -42,16 +42,16 @@ export interface RestoredKeys {
   readonly written: number;
   readonly deleted: number;
   readonly left: number;
-  /** How many of the keys in `left` have expired. Absent if none has. */
+  /** Number of keys in `left` that have expired. Absent if zero. */
   readonly expired?: number;
 }
 
-/** A cluster that cannot answer for so long is given up. */
+/** How long a request is retried before it fails. */
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
 const DEFINITIONS = '/v1/definitions';
 
-/** After these errors another attempt may succeed. */
+/** Transient errors, after which a retry may succeed. */
 const PASSING: readonly ErrorCode[] = [
   'CLOSED',
   'NO_ANSWER',
@@ -65,9 +65,9 @@ export class ClusterCopies {
   readonly clusterUuid: string | undefined;
   readonly #urls: readonly URL[];
   readonly #timeoutMs: number;
-  /** Place of the node that is asked. */
+  /** Index of the URL that requests currently go to. */
   #asked = 0;
-  /** Indexes of the URLs at which a node of this cluster has answered. */
+  /** Indexes of the URLs that are verified to lead to this cluster. */
   readonly #verified = new Set([0]);
 
   private constructor(identity: ClusterIdentity, urls: readonly URL[], timeoutMs: number) {
@@ -77,7 +77,7 @@ export class ClusterCopies {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Rejects as fetchJson(). */
+  /** Discovers the cluster's members. Rejects like fetchJson(). */
   static async open(flags: HttpFlags): Promise<ClusterCopies> {
     const status = (await fetchJson(flags, '/v1/status')) as ClusterIdentity & {
       readonly members: readonly { readonly httpAddress: string }[];
@@ -128,7 +128,10 @@ export class ClusterCopies {
     });
   }
 
-  /** `slots` is like `0-99,105`; `from` is `next` of the page before. */
+  /**
+   * Fetches one page of stored objects. `slots` is a list like `0-99,105`; `from` is the previous
+   * page's `next`.
+   */
   copies(keyspace: string, slots: string, from?: string): Promise<Page> {
     const query = new URLSearchParams({ slots, ...(from && { from }) });
     return this.#ask('GET', `${pathOf(keyspace)}/copies?${query}`, async (answer) => {
@@ -137,7 +140,6 @@ export class ClusterCopies {
     });
   }
 
-  /** Whether the keyspace has no key. */
   async isEmpty(keyspace: string): Promise<boolean> {
     let cursor: string | null = '';
     while (cursor !== null) {
@@ -164,8 +166,8 @@ export class ClusterCopies {
   }
 
   /**
-   * Rejects with UNREACHABLE if a node of another cluster answers at the URL. Behind a tunnel, the
-   * address that a member has in its own network may lead anywhere.
+   * Rejects with UNREACHABLE if the URL leads to another cluster. Behind a tunnel, a member's
+   * address in its own network may lead anywhere.
    */
   async #verify(index: number): Promise<void> {
     if (this.#verified.has(index)) return;
@@ -179,7 +181,7 @@ export class ClusterCopies {
     this.#verified.add(index);
   }
 
-  /** Asks one node after the other until one answers. */
+  /** Sends a request to one node after another until it succeeds. */
   async #ask<T>(
     method: 'GET' | 'POST',
     path: string,
@@ -199,7 +201,8 @@ export class ClusterCopies {
       } catch (error) {
         const mayPass = !(error instanceof KvorumError) || PASSING.some((c) => hasCode(error, c));
         if (!mayPass || performance.now() > endMs) throw error;
-        // Several requests may have failed together, and they go on to the same node.
+        // Advances only once if several concurrent requests failed, so that they all retry on the
+        // same node.
         if (this.#asked === asked) this.#asked = (asked + 1) % this.#urls.length;
         await sleep(PAUSE_MS);
       }

@@ -1,5 +1,5 @@
-// Reads users and libraries from a node of release 967a4e78, which has no route for them, by Redis
-// commands over HTTP. A backup before an upgrade is then as complete as any other.
+// Reads users and libraries from a node of release 967a4e78, which has no route for them, using
+// Redis commands over HTTP. This makes a backup taken before an upgrade as complete as any other.
 
 import { DEFAULT_USER, OPEN_USER, rulesOf } from '../../access/user.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -12,13 +12,15 @@ const COMMANDS = [
   ['FUNCTION', 'LIST', 'WITHCODE'],
 ];
 
-/** The reply to a command, with each text in base64. */
+/** The reply to a command, with all strings in base64. */
 interface Answer<Result> {
   readonly result?: Result;
   readonly error?: string;
 }
 
-/** Rejects with NOT_PERMITTED if the node refuses a command, and as askNode(). */
+/**
+ * Rejects with NOT_PERMITTED if the node denies a command, and with the errors of the HTTP request.
+ */
 export async function readDefinitionsByCommands(
   node: URL,
   timeoutMs: number,

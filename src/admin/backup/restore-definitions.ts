@@ -1,5 +1,5 @@
-// The last step of a restore: users, libraries of functions, and the comparison of keyspaces. It
-// runs after the keys, because a restored user may take away the access of the command itself.
+// The last step of a restore: restores users and function libraries, and compares keyspace
+// definitions. It runs after the keys, because a restored user may revoke the command's own access.
 
 import { DEFAULT_USER } from '../../access/user.ts';
 import { printable } from '../../base/byte-text.ts';
@@ -23,7 +23,10 @@ const DEFAULT_USER_RESTORED =
   '  the user default has the passwords and rights of the backup; if that locks you out, see ' +
   'docs/access.md#recovering-from-a-lock-out';
 
-/** With `onlyKeyspace`, only that keyspace is compared, and nothing is written. */
+/**
+ * Restores users and libraries and compares the keyspaces. With `onlyKeyspace`, only that keyspace
+ * is compared and nothing is written.
+ */
 export async function restoreDefinitions(
   cluster: ClusterCopies,
   saved: SavedDefinitions,
@@ -50,7 +53,7 @@ function refuseAll({ users, libraries }: Definitions, why: string): DefinitionOu
   };
 }
 
-/** Lines for people about what has arrived, and what was left as it is on purpose. */
+/** Returns human-readable lines on what was restored and what was deliberately kept. */
 export function describeRestored({ users, libraries, keyspaces }: RestoredDefinitions): string[] {
   const settings = keyspaces.filter(({ changesMeaning }) => !changesMeaning);
   const hasDefault = users.some((user) => user.name === DEFAULT_USER && user.result === 'written');
@@ -74,7 +77,7 @@ function describeOutcomes(title: string, outcomes: readonly DefinitionOutcome[])
   ];
 }
 
-/** Names each definition that has not arrived, with the reason. */
+/** Lists each definition that was not restored, with the reason. */
 export function listOmitted({ users, libraries, keyspaces }: RestoredDefinitions): string[] {
   const refused = (kind: string, outcomes: readonly DefinitionOutcome[]) => {
     return outcomes

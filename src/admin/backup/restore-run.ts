@@ -1,7 +1,9 @@
-// One restore: checks the files of a backup, and sends what differs from the cluster to a node.
+// Runs one restore: verifies the backup's files and sends the slots that differ from the cluster to
+// a node.
 //
-// The digests of slots tell what is alike: in the cluster of the backup that is most. The rest goes
-// in pages, as the backup got them, several at once.
+// Slot digests identify identical slots, which are the majority when restoring into the original
+// cluster. The other slots are sent in the pages in which they were fetched, several pages
+// concurrently.
 
 import { printable } from '../../base/byte-text.ts';
 import { ByteWriter } from '../../base/bytes.ts';
@@ -25,11 +27,11 @@ export interface RestoreOrder {
   readonly directory: string;
   readonly manifest: Manifest;
   readonly cluster: ClusterCopies;
-  /** Undefined: the keyspaces must be empty. */
+  /** Which keys to restore. If undefined, the keyspaces must be empty. */
   readonly extent: RestoreExtent | undefined;
   /** Name of the only keyspace to restore. */
   readonly keyspace: string | undefined;
-  /** Whether a keyspace with the conflict rule `latest` may take only the newest of siblings. */
+  /** Whether a keyspace with the conflict rule `latest` may keep only the newest sibling. */
   readonly mayDropSiblings: boolean;
 }
 
@@ -39,15 +41,15 @@ export interface RestoredKeyspace extends RestoredKeys {
   readonly dropped?: DroppedSiblings;
 }
 
-/** The siblings for which a keyspace with the conflict rule `latest` has no room. */
+/** The siblings that a keyspace with the conflict rule `latest` cannot keep. */
 export interface DroppedSiblings {
   readonly keys: number;
   readonly values: number;
-  /** The first few of the keys, printable. */
+  /** The first few affected keys, in printable form. */
   readonly examples: readonly string[];
 }
 
-/** What one keyspace needs. */
+/** The restore plan for one keyspace. */
 interface Plan {
   readonly saved: SavedKeyspace;
   readonly target: ClusterKeyspace;
@@ -56,7 +58,7 @@ interface Plan {
   readonly dropped: DroppedSiblings | undefined;
 }
 
-/** A piece of a data file, or slots that have to become empty. */
+/** The payload of one request: a contiguous range of a data file, or slots to be emptied. */
 type Piece = readonly [StoredPart, ...StoredPart[]] | { readonly emptySlots: readonly Slot[] };
 
 const PAGE_BYTES = 1024 * 1024;
@@ -66,7 +68,7 @@ const DIGEST_BYTES = 8;
 const EXAMPLES = 3;
 const EXAMPLE_BYTES_MAX = 80;
 
-/** Reads all files of the backup. Rejects with CORRUPTION, which names the first damaged one. */
+/** Verifies all files of the backup. Rejects with CORRUPTION, naming the first corrupt file. */
 export async function checkFiles(directory: string, manifest: Manifest): Promise<void> {
   const { files, definitions, definitionsSha256 } = manifest;
   if ((definitions && hashDefinitions(definitions)) !== definitionsSha256) {
@@ -89,8 +91,8 @@ export async function checkFiles(directory: string, manifest: Manifest): Promise
 }
 
 /**
- * Rejects before anything is written: with NO_SUCH_KEYSPACE, and with BAD_OPTION if a keyspace has
- * keys or would lose siblings.
+ * Restores the keys. Rejects before anything is written with NO_SUCH_KEYSPACE, or with BAD_OPTION
+ * if a keyspace has keys or would lose siblings.
  */
 export async function restore(order: RestoreOrder): Promise<RestoredKeyspace[]> {
   const { directory, manifest } = order;
@@ -162,7 +164,7 @@ async function plansFor(order: RestoreOrder, slots: SavedSlots): Promise<Plan[]>
   return plans;
 }
 
-/** Throws NO_SUCH_KEYSPACE, naming all keyspaces with keys that the cluster lacks. */
+/** Throws NO_SUCH_KEYSPACE, naming all keyspaces of the backup that are missing in the cluster. */
 function refuseMissing(
   { definitions }: Manifest,
   chosen: readonly SavedKeyspace[],
@@ -179,7 +181,10 @@ function refuseMissing(
   throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
 }
 
-/** Reads all copies of the keyspace. Undefined if no key has several values. */
+/**
+ * Counts the surplus siblings by reading all objects of the keyspace. Returns undefined if no key
+ * has several values.
+ */
 async function countSiblings(
   directory: string,
   slots: SavedSlots,
@@ -223,13 +228,13 @@ async function isFree(
   return extent !== undefined || (await cluster.isEmpty(name));
 }
 
-/** What has to be sent: slots that are not alike, in pieces of the size of a page. */
+/** Yields the slots that differ from the cluster, in page-sized pieces. */
 function* piecesFor(
   { saved: { number }, digests }: Plan,
   saved: SavedSlots,
   { cluster, extent, manifest }: RestoreOrder,
 ): Generator<Piece> {
-  // A digest covers keys and versions, not values, and two clusters may have the same versions.
+  // A digest covers keys and versions but not values, and two clusters may have identical versions.
   const trustsDigests = hasSameUuid(manifest, cluster);
   let parts: StoredPart[] = [];
   let emptySlots: Slot[] = [];

@@ -24,7 +24,7 @@ test('the printed tables define the same keyspaces again', () => {
   deepEqual(compareKeyspaces(define(TABLES), define(TABLES)), []);
 });
 
-test('a difference that changes results is told from a difference of the deployment', () => {
+test('differences that change results are distinguished from deployment settings', () => {
   const present = define([
     TABLES[0] as KeyspaceTable,
     { number: 2, name: 'locks' },

@@ -1,17 +1,17 @@
-// The keyspace definitions of a backup. Keyspaces are defined in the configuration file of each
-// node, which a restore cannot change. So it compares them, and prints the tables for that file.
+// The keyspace definitions of a backup. A restore cannot change them, because they live in each
+// node's configuration file. It only compares them and prints the TOML tables for that file.
 
 import { stringify } from 'smol-toml';
 import type { KeyspaceTable } from '../../config/config-schema.ts';
 import { isPlainDatabase } from '../../node/store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 
-/** A keyspace of the backup that the cluster lacks or defines differently. */
+/** A keyspace of the backup that is missing or defined differently in the cluster. */
 export interface KeyspaceDifference {
   readonly name: string;
   /**
-   * Whether clients would get other results. Numbers of copies, quorums and limits belong to a
-   * deployment, and often differ on purpose.
+   * Whether clients would get different results. Replication factors, quorums and limits are
+   * deployment settings and often differ on purpose.
    */
   readonly changesMeaning: boolean;
   readonly text: string;
@@ -19,7 +19,7 @@ export interface KeyspaceDifference {
 
 const MEANING: readonly (keyof KeyspaceTable)[] = ['conflict-rule', 'merge', 'consistency'];
 
-/** The `[[keyspaces]]` tables of a configuration file that defines these keyspaces. */
+/** Returns the `[[keyspaces]]` TOML tables that define these keyspaces. */
 export function printKeyspaces(keyspaces: readonly ClusterKeyspace[]): string {
   return stringify({ keyspaces: keyspaces.filter((each) => !isPlainDatabase(each)).map(toTable) });
 }
@@ -29,7 +29,8 @@ export function compareKeyspaces(
   present: readonly ClusterKeyspace[],
 ): KeyspaceDifference[] {
   return saved.flatMap((keyspace) => {
-    // These have the settings of the keyspace `default`, and no definition of their own.
+    // Built-in databases inherit the settings of the keyspace `default` and have no definition of
+    // their own.
     if (isPlainDatabase(keyspace)) return [];
     const { name } = keyspace;
     const target = present.find((each) => each.name === name);

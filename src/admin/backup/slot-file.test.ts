@@ -21,7 +21,9 @@ async function temporary(t: TestContext): Promise<string> {
   return directory;
 }
 
-/** The only key of slot 7629, "k", with the value "hi" of docs/disk-format.md. */
+/**
+ * Builds a page with the only key of slot 7629: "k" with the value "hi", as in docs/disk-format.md.
+ */
 function page(): Buffer {
   const object = Buffer.from('01010501ac02010000000d18c2e2800000026869', 'hex');
   const items = Buffer.concat([
@@ -49,7 +51,7 @@ async function exampleInDocs(): Promise<string> {
   return example.replaceAll(/\s/g, '');
 }
 
-test('a file is as docs/disk-format.md says, and is read as it was written', async (t) => {
+test('a data file matches docs/disk-format.md and reads back unchanged', async (t) => {
   const directory = await temporary(t);
   const file = await written(directory);
   const bytes = await readFile(join(directory, NAME));
@@ -63,7 +65,7 @@ test('a file is as docs/disk-format.md says, and is read as it was written', asy
   deepEqual(await readParts(directory, [part]), page());
 });
 
-test('a damaged file is named, whatever has happened to it', async (t) => {
+test('any corruption of a data file is reported with the file name', async (t) => {
   const directory = await temporary(t);
   await written(directory);
   const sound = await readFile(join(directory, NAME));

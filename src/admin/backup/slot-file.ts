@@ -1,11 +1,11 @@
-// The data files of a backup. Each has the copies of some slots as the cluster has sent them, and
-// an index of them at its end. It is written under a temporary name, and renamed when it is whole.
+// The data files of a backup. Each file holds the objects of some slots, as the cluster sent them,
+// followed by an index. It is written under a temporary name and renamed once complete.
 //
 //   "KVBK" │ u32 format = 1 │ part* (replication/scan/slot-part.ts) │ index
 //   index   entry* │ u32 number of entries │ u32 length of the entries │ u32 crc32 of the entries
 //   entry   u8 keyspace │ u16 slot │ u64 digest │ varint keys │ varint offset │ varint length
 //
-// A slot with much data has several parts, one after the other.
+// A large slot is stored as several consecutive parts.
 
 import { createHash } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
@@ -17,12 +17,14 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { readPart, type SlotPart } from '../../node/store.ts';
 
-/** A part of a slot, and where it is in its file. */
+/** A part of a slot and its position in a data file. */
 export interface StoredPart {
   readonly file: string;
   readonly keyspace: KeyspaceNumber;
   readonly slot: Slot;
-  /** 16 hex digits; those of all parts of a slot, combined with XOR, are the digest of the slot. */
+  /**
+   * The part's 64-bit digest. The XOR of the digests of all parts of a slot is the slot's digest.
+   */
   readonly digest: bigint;
   /** Number of keys that had a live value. */
   readonly keys: number;
@@ -30,7 +32,7 @@ export interface StoredPart {
   readonly length: number;
 }
 
-/** A file as the manifest names it. */
+/** A data file's entry in the manifest. */
 export interface NamedFile {
   readonly name: string;
   readonly bytes: number;
@@ -49,7 +51,7 @@ export class SlotFileWriter {
   readonly #name: string;
   readonly #file: DiskFile;
   readonly #hash = createHash('sha256');
-  /** Whether the last slot is complete: only then may the file end. */
+  /** Whether the last slot is complete. The file may only be finished while this is true. */
   isWhole = true;
 
   private constructor(disk: Disk, name: string, file: DiskFile) {
@@ -71,9 +73,7 @@ export class SlotFileWriter {
     return this.#file.size();
   }
 
-  /**
-   * Adds the parts of a page, and returns them. Rejects with BAD_BYTES or the errors of the disk.
-   */
+  /** Appends the parts of a page and returns them. Rejects with BAD_BYTES or a disk error. */
   async add(keyspace: KeyspaceNumber, page: Buffer): Promise<SlotPart[]> {
     const start = this.bytes;
     const reader = new ByteReader(page);
@@ -92,7 +92,10 @@ export class SlotFileWriter {
     return added;
   }
 
-  /** The file exists under its name, and is durable, when this resolves. */
+  /**
+   * Writes the index and renames the file. The file is durable under its final name when this
+   * resolves.
+   */
   async finish(): Promise<NamedFile> {
     const w = new ByteWriter();
     for (const { keyspace, slot, digest, keys, offset, length } of this.parts) {
@@ -154,7 +157,7 @@ export async function readIndex(directory: string, name: string): Promise<Stored
   });
 }
 
-/** Reads parts that follow each other in their file. Rejects as readIndex(). */
+/** Reads consecutive parts of one file. Rejects with CORRUPTION. */
 export async function readParts(
   directory: string,
   parts: readonly [StoredPart, ...StoredPart[]],
@@ -164,7 +167,7 @@ export async function readParts(
   return await reading(directory, name, (file) => bytesAt(file, offset, length));
 }
 
-/** Rejects with CORRUPTION unless the file is what the manifest says. */
+/** Rejects with CORRUPTION unless the file's hash matches the manifest. */
 export async function checkFile(
   directory: string,
   { name, sha256 }: NamedFile,
@@ -174,7 +177,7 @@ export async function checkFile(
   if (found.sha256 !== sha256) throw damaged(name, 'it is not what the backup has written');
 }
 
-/** Reads the whole file. Rejects as readIndex(). */
+/** Computes the size and SHA-256 hash of a file. Rejects with CORRUPTION. */
 export async function hashOf(
   directory: string,
   name: string,

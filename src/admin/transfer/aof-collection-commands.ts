@@ -1,10 +1,11 @@
-// Follows the commands of an append-only file that write lists, sets, hashes and other types that
-// Kvorum lacks. Their elements are not kept. What matters is which keys they occupy at the end:
-// these keys are reported as left out, and a string that they replaced must not be imported.
+// Replays the commands of an append-only file that write lists, sets, hashes and other types that
+// Kvorum does not support. Elements are not stored; only the keys that collections occupy at the
+// end are tracked. These keys are reported as left out, and a string that a collection replaced
+// must not be imported.
 //
-// Redis deletes a collection with its last element, and does not log that. So each collection has
-// bounds on its size. It is gone when the upper bound reaches 0, and certainly exists while the
-// lower bound is positive. In between it is reported as "possibly empty".
+// Redis deletes a collection with its last element and does not log the deletion, so the replay
+// tracks bounds on each collection's size. A collection is gone when its upper bound reaches 0, and
+// certainly exists while its lower bound is positive. Otherwise it is reported as "possibly empty".
 
 import type { SizeRange } from './entry.ts';
 import type { Handler, LoggedCommand } from './logged-command.ts';
@@ -19,12 +20,15 @@ type Amount = (command: LoggedCommand) => SizeRange;
 
 const one: Amount = () => [1, 1];
 const some: Amount = () => NOT_EMPTY;
-/** Each element takes `width` arguments after the key. It may be a duplicate, or absent. */
+/**
+ * The amount for a command that lists its elements, `width` arguments each. An element may be a
+ * duplicate or absent, so only one is certain.
+ */
 const listed = (width: number): Amount => {
   return ({ words }) => [1, Math.max(1, Math.floor((words.length - 2) / width))];
 };
 const pushed: Amount = ({ words }) => [words.length - 2, words.length - 2];
-/** A pop removes as many elements as it asks for, or all of them. */
+/** A pop removes the requested number of elements, or all if there are fewer. */
 const popped: Amount = (command) => {
   const count = command.words.length > 2 ? command.count(2) : 1;
   return [count, count];
@@ -44,7 +48,7 @@ function removing(amount: Amount): Handler {
 
 function moving(type: string): Handler {
   return (command, keys) => {
-    // In this order a list that is rotated keeps its last element, and its expiry.
+    // Adds before removing, so that a rotated list keeps its last element and its expiry.
     addElements(keys, command.bytes(2), type, [1, 1]);
     removeElements(keys, command.key, [1, 1]);
   };
@@ -53,7 +57,7 @@ function moving(type: string): Handler {
 function storing(type: string, targetOf = (command: LoggedCommand) => command.key): Handler {
   return (command, keys) => {
     const key = targetOf(command);
-    // An empty result deletes the target, and is logged only if there was one.
+    // An empty result deletes the target, and is logged only if the target existed.
     const size = keys.get(key) === undefined ? NOT_EMPTY : ([0, ANY] as const);
     keys.set(key, { misfit: type, expiresAt: 0, size });
   };
@@ -85,7 +89,7 @@ export const COLLECTION_COMMANDS: Readonly<Record<string, Handler>> = {
   georadius: storing('sorted set', (command) => findStoreTarget(command, 6)),
   georadiusbymember: storing('sorted set', (command) => findStoreTarget(command, 5)),
 
-  // A stream stays when it is empty.
+  // An empty stream is not deleted.
   xadd: adding('stream', some),
   xgroup(command, keys) {
     if (command.keyword(1) === 'create') addElements(keys, command.bytes(2), 'stream', NOT_EMPTY);
@@ -96,7 +100,7 @@ export const COLLECTION_COMMANDS: Readonly<Record<string, Handler>> = {
   vadd: adding(MODULE_VALUE, one),
   vrem: removing(one),
 
-  // These neither create nor delete a key. Fields that expire are logged as HDEL.
+  // These commands neither create nor delete a key. Expired fields are logged as HDEL.
   ...each(
     'lset arseek vsetattr hexpire hexpireat hpexpire hpexpireat hpersist hgetex xack xackdel ' +
       'xautoclaim xcfgset xclaim xdel xdelex xidmprecord xnack xreadgroup xsetid xtrim',
@@ -104,7 +108,10 @@ export const COLLECTION_COMMANDS: Readonly<Record<string, Handler>> = {
   ),
 };
 
-/** The modules of Redis 8 and Valkey whose commands write their first argument, and no string. */
+/**
+ * Matches commands of Redis 8 and Valkey modules that write the key in their first argument, and
+ * never a string.
+ */
 export const MODULE_COMMAND = /^(json|bf|cf|cms|topk|tdigest|ts)\./;
 
 export const writeModuleValue: Handler = (command, keys) => {
@@ -123,9 +130,9 @@ function addElements(keys: ReplayedKeys, key: Buffer, type: string, added: SizeR
   const old = keys.get(key);
   const isSameType = old !== undefined && 'misfit' in old && old.misfit === type;
   const [min, max] = isSameType ? (old.size ?? NOT_EMPTY) : [0, 0];
-  // Only a list grows by every element; elsewhere the element may have been there.
+  // Only a list grows with every added element; other collections may already contain the element.
   const size = [type === 'list' ? min + added[0] : Math.max(min, 1), max + added[1]] as const;
-  // A collection that was empty in between has lost its expiry.
+  // A collection that became empty in the meantime has lost its expiry.
   keys.set(key, { misfit: type, expiresAt: isSameType && min > 0 ? old.expiresAt : 0, size });
 }
 
@@ -144,7 +151,7 @@ const OPERAND_COUNTS = new Map([
   ['limit', 2],
 ]);
 
-/** The argument of the last STORE option; the options begin at `from`. */
+/** Returns the argument of the last STORE option. The options begin at index `from`. */
 function findStoreTarget(command: LoggedCommand, from: number): Buffer {
   let target: Buffer | undefined;
   for (let at = from; at < command.words.length; at++) {

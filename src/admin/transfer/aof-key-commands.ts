@@ -10,7 +10,7 @@ import type { ReplayedKeys } from './replayed-keys.ts';
 const deleteAll: Handler = ({ words }, keys) => {
   for (const key of words.slice(1)) keys.delete(key);
 };
-/** For commands with a condition, which held. */
+/** Handles conditional deletes. The condition held, or the command would not have been logged. */
 const deleteFirst: Handler = ({ key }, keys) => keys.delete(key);
 
 export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
@@ -45,7 +45,7 @@ export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
   swapdb: (command, keys) => keys.swap(command.database(1), command.database(2)),
   flushdb: (_, keys) => keys.flush(keys.database),
   flushall: (_, keys) => keys.flush(),
-  // A node of a cluster drops slots that have moved away: Valkey 9, then Redis 8.4.
+  // A cluster node drops migrated slots with CLUSTER FLUSHSLOT (Valkey 9) or TRIMSLOTS (Redis 8.4).
   cluster(command, keys) {
     if (command.keyword(1) === 'flushslot') keys.deleteSlots([command.count(2), command.count(2)]);
     else if (command.keyword(1) !== 'syncslots') throw command.malformed();
@@ -57,7 +57,10 @@ export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
   },
 };
 
-/** NX, XX, GT and LT need no check: the condition held. */
+/**
+ * Creates the handler for an EXPIRE variant. NX, XX, GT and LT need no check, because a logged
+ * command's condition held.
+ */
 function expiring(unit: TimeUnit): Handler {
   return (command, keys) => {
     const expiresAt = command.expiry(2, unit);

@@ -4,7 +4,8 @@
 //   file appendonly.aof.2.incr.aof seq 2 type i         the commands since then, in this order
 //   file appendonly.aof.1.incr.aof seq 1 type h         history, which is about to be deleted
 //
-// Each file is only a part of the data, so whichever of them the user names, all are read.
+// Each file holds only part of the data, so all files are read regardless of which file the user
+// names.
 
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
@@ -12,13 +13,13 @@ import { KvorumError } from '../../base/errors.ts';
 import { badOption } from '../../config/bad-option.ts';
 import { splitInlineWords } from '../../server/resp/protocol/resp-parser.ts';
 
-/** Enough for ten thousand files. */
+/** Maximum manifest size, enough for ten thousand files. */
 const MANIFEST_BYTES_MAX = 1024 * 1024;
 const PART_NAME = /\.\d+\.(base\.(rdb|aof)|incr\.aof)(\.gz)?$/;
 
 export interface AofDirectory {
   readonly manifest: string;
-  /** The paths of the base and the incremental files, in the order of their replay. */
+  /** The paths of the base file and the incremental files, in replay order. */
   readonly files: readonly string[];
 }
 
@@ -28,8 +29,8 @@ export function isNamedLikeAofPart(path: string): boolean {
 }
 
 /**
- * Returns the append-only directory that `path` is, or whose manifest or current part it is;
- * undefined for any other file. Rejects with BAD_OPTION or IO_ERROR.
+ * Returns the append-only directory if `path` is such a directory, its manifest or a file listed in
+ * its manifest; otherwise undefined. Rejects with BAD_OPTION or IO_ERROR.
  */
 export async function findAofDirectory(path: string): Promise<AofDirectory | undefined> {
   const facts = await stat(path).catch((error) => {
@@ -49,7 +50,10 @@ export function cannotOpen(path: string, cause: unknown): KvorumError {
   return new KvorumError('IO_ERROR', `cannot open ${path}`, 'Check the path.', cause);
 }
 
-/** A directory that cannot be listed has none. A server writes `temp-…` and then renames it. */
+/**
+ * Lists the manifests in a directory, or none if it cannot be listed. Skips `temp-…` files, which a
+ * server writes before renaming them.
+ */
 export async function listManifests(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => []);
   const manifests = names.filter((name) => name.endsWith('.manifest') && !/^(temp-|\.)/.test(name));
@@ -77,7 +81,7 @@ async function readManifest(manifest: string): Promise<AofDirectory> {
   return { manifest, files: names.map((name) => join(dirname(manifest), name)) };
 }
 
-/** Returns the names of the files in the order of their replay. Throws BAD_OPTION. */
+/** Returns the file names in replay order. Throws BAD_OPTION. */
 export function parseManifest(text: string, path: string): string[] {
   const fix = 'Copy the whole directory again.';
   const files = { b: [] as string[], i: [] as string[], h: [] as string[] };

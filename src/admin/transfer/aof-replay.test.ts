@@ -25,8 +25,8 @@ import {
 } from './test-source-server.ts';
 
 /**
- * K is a key, V a value, N a number, D a database, T a time to live, and DUMP the dump of the key
- * that was read last. A server ignores the commands that it lacks.
+ * Command templates. K is a key, V a value, N a number, D a database, T a time to live, and DUMP
+ * the most recent dump. Commands that a server does not support have no effect.
  */
 const TEMPLATES = `
   SET K V|SET K V NX|SET K V XX GET|SET K V KEEPTTL|SET K V EX T|SET K V PX T NX|SET K V PXAT 1
@@ -84,7 +84,10 @@ async function sendRandomCommands(source: TestSource, seed: number): Promise<voi
   await source.connection.send('EXEC');
 }
 
-/** A collection that the log may have emptied is listed only if the server has its key. */
+/**
+ * Replays the files and lists their keys. A collection that may have been emptied is listed only if
+ * the server has its key.
+ */
 async function replay(path: string, actual: Listing) {
   const content = new SourceContent();
   try {
@@ -102,7 +105,7 @@ async function replay(path: string, actual: Listing) {
 const LOGGING = ['--appendonly', 'yes', '--appendfsync', 'no', '--aof-timestamp-enabled', 'yes'];
 
 for (const tool of SOURCE_TOOLS) {
-  it(`the append-only directory of ${tool} has what the server has`, requires(tool), async (t) => {
+  it(`the append-only directory of ${tool} replays to its state`, requires(tool), async (t) => {
     const source = await TestSource.start(tool, ...LOGGING);
     t.after(() => source.stop());
     const directory = join(source.directory, 'appendonlydir');
@@ -115,7 +118,7 @@ for (const tool of SOURCE_TOOLS) {
     for (const seed of seedsFrom(1, 10)) {
       await sendRandomCommands(source, seed);
       await compare(`seed ${seed}`);
-      // Now and then the log begins again, so that a replay stays short and has a base.
+      // Rewrites the log occasionally, so that a replay stays short and has a base file.
       if (seed % 7 === 0) await source.rewriteLog();
     }
     await source.run('FLUSHALL');
@@ -156,7 +159,7 @@ const listLog = (...lines: readonly string[]) =>
   listFound(readRedisPieces([logOf(...lines)]).found);
 
 describe('a log', () => {
-  it('that is cut off anywhere has its complete commands and transactions', () => {
+  it('that is truncated anywhere yields its complete commands and transactions', () => {
     const parts = [logOf('SET a 1'), logOf('MULTI', 'INCR a', 'SET b 1', 'EXEC'), logOf('DEL a')];
     const states = [{}, { '0:a': '1@0' }, { '0:a': '2@0', '0:b': '1@0' }, { '0:b': '1@0' }];
     const log = Buffer.concat(parts);
@@ -187,7 +190,7 @@ describe('a log', () => {
     });
   });
 
-  it('drops the slots that a node of a cluster has given away', () => {
+  it('drops the slots that a cluster node has migrated away', () => {
     // The slots of a, b and c are 15495, 3300 and 7365.
     const commands = ['MSET a 1 b 1 c 1', 'CLUSTER FLUSHSLOT 3300', 'TRIMSLOTS RANGES 1 7000 8000'];
     assert.deepEqual(listLog(...commands), { '0:a': '1@0' });
@@ -211,7 +214,7 @@ describe('a log', () => {
     assert.throws(() => listLog('SET a 1 SOON'), /damaged before byte \d+: .*SET has invalid/);
   });
 
-  it('is read or refused when it is damaged', () => {
+  it('is either read or rejected when it is corrupt', () => {
     const lines = fc.sample(command, { seed: 1, numRuns: 600, unbiased: true });
     const property = fc.property(mutants(lines.map(encodeCommand)), (bytes) => {
       answerOf(() => readRedisPieces([logOf('SET a 1', 'SADD b x'), bytes]), ['BAD_OPTION']);
@@ -249,7 +252,7 @@ describe('a manifest', () => {
     await assert.rejects(readDirectory(t, holed), /x\.1\.incr\.aof has no end/);
   });
 
-  it('names no file outside its directory, however it is damaged', () => {
+  it('never names a file outside its directory, even when corrupt', () => {
     assert.throws(() => parseManifest('file ../secret seq 1 type b\n', 'm'), /m:1: /);
     const property = fc.property(mutants([Buffer.from(MANIFEST)]), (bytes) => {
       const names = answerOf(() => parseManifest(bytes.toString('latin1'), 'm'), ['BAD_OPTION']);

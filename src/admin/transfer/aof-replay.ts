@@ -1,5 +1,5 @@
-// Replays the commands of append-only files in order, as a server does when it starts. A command
-// whose effect is unknown ends the import: any key could be wrong after it.
+// Replays the commands of append-only files in order, as a server does at startup. A command with
+// an unknown effect aborts the import, because any key could be wrong after it.
 
 import { badOption } from '../../config/bad-option.ts';
 import { librariesIn } from '../../rdb/dump.ts';
@@ -20,9 +20,12 @@ const HANDLERS: ReadonlyMap<string, Handler> = new Map(
 );
 const WITHOUT_EFFECT = new Set(['ping', 'publish', 'spublish', 'script', 'replconf']);
 
-/** A larger transaction is applied before its EXEC is read, and cannot be taken back. */
+/**
+ * Maximum size of a queued transaction. A larger transaction is applied before its EXEC is read and
+ * cannot be rolled back.
+ */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
-/** The memory that an argument takes in addition to its bytes. */
+/** Memory overhead per argument, in addition to its bytes. */
 export const ARGUMENT_OVERHEAD_BYTES = 128;
 
 interface Transaction {
@@ -44,7 +47,10 @@ export class AofReplay {
     return this.#transaction !== undefined;
   }
 
-  /** Throws BAD_BYTES for a malformed command, and BAD_OPTION for an unknown one. */
+  /**
+   * Replays or queues one command. Throws BAD_BYTES for a malformed command, and BAD_OPTION for an
+   * unknown command.
+   */
   push(words: readonly Buffer[]): void {
     const command = new LoggedCommand(words);
     const transaction = this.#transaction;

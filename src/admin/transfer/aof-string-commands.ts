@@ -61,7 +61,7 @@ export const STRING_COMMANDS: Readonly<Record<string, Handler>> = {
   bitop,
   pfadd: changeHyperLogLog,
   pfmerge: changeHyperLogLog,
-  // These change only the cached cardinality or the encoding of a HyperLogLog.
+  // These commands change only the cached cardinality or the encoding of a HyperLogLog.
   pfcount: () => undefined,
   pfdebug: () => undefined,
 };
@@ -76,7 +76,10 @@ function isString(value: Replayed): boolean {
   return 'bytes' in value || value.misfit === LONG_VALUE || value.misfit === CHANGED_HYPERLOGLOG;
 }
 
-/** A logged command did not fail with WRONGTYPE, so a collection under its key had become empty. */
+/**
+ * Returns the string under a key. A collection counts as absent: the logged command did not fail
+ * with WRONGTYPE, so the collection must have become empty.
+ */
 function getString(keys: ReplayedKeys, key: Buffer): Replayed | undefined {
   const value = keys.get(key);
   return value !== undefined && isString(value) ? value : undefined;
@@ -137,7 +140,7 @@ function add(
 }
 
 interface InPlaceEdit {
-  /** The minimum length of the string after the edit, given its length before. */
+  /** Returns the minimum length of the string after the edit, given its previous length. */
   end(length: number): number;
   change(bytes: Buffer): void;
 }
@@ -182,7 +185,7 @@ function bitfield(command: LoggedCommand, keys: ReplayedKeys): void {
   }
 }
 
-/** What BITOP needs to know of one byte position of its sources. */
+/** The state that BITOP accumulates for one byte position across its sources. */
 interface Column {
   first: number;
   /** The bits that are set in any source but the first. */

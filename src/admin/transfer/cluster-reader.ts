@@ -1,5 +1,5 @@
-// Reads all entries of a cluster for an export. Each worker has a part of the slots and a client of
-// its own, so that some list keys while others read values.
+// Reads all entries of a cluster for an export. Each worker has its own slot range and client, so
+// that some workers list keys while others read values.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
@@ -7,12 +7,15 @@ import type { RespValue } from '../../client/reply-parser.ts';
 import type { Entry } from './entry.ts';
 
 const WORKERS_MAX = 4;
-/** For fewer keys another worker would cost more than it saves. */
+/** Number of keys that justifies an additional worker. */
 const KEYS_PER_WORKER = 2_500;
-/** Entries that a worker reads at the same time. */
+/** Minimum and maximum number of entries that a worker reads concurrently. */
 const AT_ONCE_MIN = 8;
 const AT_ONCE_MAX = 256;
-/** Bytes that these may have together, by the sizes of those before. Keys are in random order. */
+/**
+ * Target total size of concurrently read entries. It is estimated from the previous entries, which
+ * works because keys come in random order.
+ */
 const AT_ONCE_BYTES = 8 * 1024 * 1024;
 
 export interface ListedKeyspace {
@@ -21,7 +24,7 @@ export interface ListedKeyspace {
   readonly keys: number;
 }
 
-/** The keyspaces of the cluster, in the order of their numbers. */
+/** Lists the keyspaces of the cluster, ordered by number. */
 export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeyspace[]> {
   const cluster = new Cluster(options);
   try {

@@ -1,8 +1,8 @@
-// Writes entries into a cluster, many at a time.
+// Writes entries into a cluster concurrently.
 //
-// Without `overwrites` a key that is there stays as it is, also one that a client creates at this
-// moment: each write says that there must be none. So an import can be stopped and repeated, and
-// may run while applications already use the cluster.
+// Without `overwrites`, every write is conditional on the key being absent, so existing keys are
+// kept even if a client creates them concurrently. An import can therefore be stopped and repeated,
+// and may run while applications already use the cluster.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { parseRead, parseWritten, type Read } from '../../client/kv-reply.ts';
@@ -11,27 +11,37 @@ import { ARGUMENT_BYTES_MAX, type Entry, hasExpired, type MovedValue } from './e
 import { type ImportTarget, isUnknownCommand, type TargetRequest } from './import-target.ts';
 
 /**
- * `same`: the key was there with this value and expiry. `kept`: it was there with another value or
- * expiry. `expired`: nothing was written because the value had expired.
+ * The outcome of writing one entry. `same`: the key existed with this value and expiry. `kept`: it
+ * existed with another value or expiry. `expired`: nothing was written because the value had
+ * expired.
  */
 export type Outcome = 'written' | 'same' | 'kept' | 'expired' | { readonly leftOut: string };
 
-/** Enough to fill the batches of three nodes; more would only wait there. */
+/**
+ * Maximum number of writes in flight. It fills the batches of three nodes; more writes would only
+ * queue there.
+ */
 const IN_FLIGHT_MAX = 768;
 const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024;
 const REPEATS_MAX = 5;
-/** An expiry that was read as a time to live differs from run to run by the network's delay. */
+/**
+ * Tolerance for comparing expiry times, because an expiry read as a time to live varies with the
+ * network delay.
+ */
 const EXPIRY_TOLERANCE_MS = 1_000;
 const SIBLINGS_DROPPED = {
   leftOut: 'siblings of a key whose keyspace keeps only the newest value',
 };
-/** The limits that the configuration of a keyspace sets. */
+/** Maps the error codes of keyspace limits to the reason for leaving a key out. */
 const REFUSALS = new Map([
   ['VALUE_TOO_LARGE', 'value over the object-max of its keyspace'],
   ['TOO_MANY_SIBLINGS', 'key over the siblings-max of its keyspace'],
 ]);
 
-/** Writes, atomically, a value that is too long for one argument. Returns 0 if the key stays. */
+/**
+ * Script that atomically writes a value that is too long for one argument. Returns 0 if the
+ * existing key is kept.
+ */
 const SET_IN_TWO_PARTS = `
 if not redis.call('SET', KEYS[1], ARGV[1], unpack(ARGV, 3)) then return 0 end
 return redis.call('APPEND', KEYS[1], ARGV[2])`;
@@ -50,8 +60,8 @@ export class EntryWriter {
   }
 
   /**
-   * Begins to write an entry as soon as there is room for it. `onDone` is called when its nodes
-   * have confirmed it. Rejects if this or an earlier write has failed.
+   * Starts writing an entry as soon as the in-flight limits allow it. `onDone` is called once the
+   * write is acknowledged. Rejects if this or an earlier write has failed.
    */
   async write(entry: Entry, onDone: (outcome: Outcome) => void): Promise<void> {
     while (this.#inFlight >= IN_FLIGHT_MAX || this.#bytes >= IN_FLIGHT_BYTES_MAX) {
@@ -73,7 +83,7 @@ export class EntryWriter {
       });
   }
 
-  /** Resolves when nothing is under way; rejects if a write has failed. */
+  /** Resolves when no write is in flight. Rejects if a write has failed. */
   async settled(): Promise<void> {
     while (this.#inFlight > 0) await this.#room();
     this.#throwFailure();
@@ -99,7 +109,7 @@ export class EntryWriter {
         const outcome = await (values.length === 1
           ? this.#storeOne(entry, newest)
           : this.#storeSiblings(entry, values));
-        // A repeat finds what the earlier attempt has written.
+        // A retry finds the value that the earlier attempt has written.
         return isRepeat && outcome === 'same' ? 'written' : outcome;
       });
     } catch (error) {
@@ -142,13 +152,13 @@ export class EntryWriter {
       ...options,
     ]);
     if (length !== 0) return null;
-    // A key that has been deleted meanwhile was there all the same, with some other value.
+    // If the key has been deleted since, it still counts as having existed with another value.
     return (await this.#send(entry, ['GET', key], { isRead: true })) ?? Buffer.alloc(0);
   }
 
   /**
-   * Writes every sibling as if its writer had not seen the others. The newest comes last, so that a
-   * keyspace that keeps one value keeps that one.
+   * Writes all siblings as concurrent writes. The newest is written last, so that it wins in a
+   * keyspace that keeps only one value.
    */
   async #storeSiblings(entry: Entry, values: readonly MovedValue[]): Promise<Outcome> {
     const before = await this.#readSiblings(entry);
@@ -177,13 +187,13 @@ export class EntryWriter {
     };
     if (expiresAt === 0) return put();
     await put('PXAT', expiresAt).catch((error) => {
-      // A node of an earlier release knows only a time to live.
+      // Nodes of an earlier release support only TTL, not PXAT.
       if (!hasCode(error, 'BAD_OPTION') || !error.message.includes('PXAT')) throw error;
       return put('TTL', Math.max(1, expiresAt - Date.now()));
     });
   }
 
-  /** Returns undefined if the target is a Redis server. */
+  /** Reads the siblings of a key. Returns undefined if the target is a Redis server. */
   async #readSiblings(entry: Entry): Promise<Read | undefined> {
     try {
       return parseRead(await this.#send(entry, ['KV.GET', entry.key], { isRead: true }));
@@ -206,7 +216,7 @@ function includesAll(all: readonly Buffer[], some: readonly Buffer[]): boolean {
   return some.every((value) => all.some((other) => other.equals(value)));
 }
 
-/** For idempotent writes: whether one took effect shows when it is repeated. */
+/** Retries a write whose outcome is indeterminate. The write must be idempotent. */
 export async function repeatIfIndeterminate<Result>(
   write: (isRepeat: boolean) => Promise<Result>,
 ): Promise<Result> {

@@ -1,17 +1,17 @@
-// What `kvorum export` and `kvorum import` move: one key with its values. A source has entries and
-// misfits, which are keys that Kvorum cannot hold.
+// The unit that `kvorum export` and `kvorum import` transfer: one key with its values. A source
+// yields entries and unsupported keys, which Kvorum cannot store.
 
-/** A value, and when it expires in milliseconds since 1970; 0: never. */
+/** A value and its expiry time in Unix milliseconds; 0 means no expiry. */
 export interface MovedValue {
   readonly value: Buffer;
   readonly expiresAt: number;
 }
 
 export interface Entry {
-  /** Name or number. */
+  /** Name or number of the keyspace. */
   readonly keyspace: string;
   readonly key: Buffer;
-  /** At least one: the newest, then its siblings from new to old. */
+  /** The key's values, newest first. Never empty. */
   readonly values: readonly MovedValue[];
 }
 
@@ -24,7 +24,10 @@ export interface Misfit {
   /** Why Kvorum cannot hold the key: `list`, `hash`, or a string that is too long. */
   readonly misfit: string;
   readonly expiresAt: number;
-  /** Known only for a collection that an append-only file has changed. */
+  /**
+   * Bounds on the number of elements. Known only for a collection that an append-only file has
+   * changed.
+   */
   readonly size?: SizeRange | undefined;
 }
 
@@ -38,12 +41,15 @@ export function hasExpired({ expiresAt }: { readonly expiresAt: number }, nowMs:
   return expiresAt !== 0 && expiresAt <= nowMs;
 }
 
-/** Converts one of Redis' 64-bit times. Here 0 means "never", and a time has 53 bits. */
+/**
+ * Clamps a 64-bit Redis expiry time to Kvorum's range, where 0 means "never" and a time has 53
+ * bits.
+ */
 export function clampExpiry(ms: number): number {
   return Math.max(1, Math.min(ms, Number.MAX_SAFE_INTEGER));
 }
 
-/** The limits of the servers: see docs/limits.md. */
+/** Server limits; see docs/limits.md. */
 export const KEY_BYTES_MAX = 16 * 1024;
 export const ARGUMENT_BYTES_MAX = 16 * 1024 * 1024;
 /** APPEND can grow a value up to the limit for an object, so an export may have such values. */

@@ -1,6 +1,6 @@
-// Where an export goes. A file is private to its owner, and gets its name only when it is complete
-// and on disk. What was written to a pipe cannot be taken back, so a failed export ends with a line
-// that an import refuses.
+// The destination of an export. A file is private to its owner and gets its final name only when it
+// is complete and on disk. Output to a pipe cannot be undone, so a failed export ends with a line
+// that an import rejects.
 
 import { randomBytes } from 'node:crypto';
 import { createWriteStream } from 'node:fs';
@@ -11,23 +11,23 @@ import { createGzip } from 'node:zlib';
 import { KvorumError } from '../../base/errors.ts';
 import { INCOMPLETE_LINE } from './json-entries.ts';
 
-/** A regular file is written under a temporary name. */
+/** The temporary and final name of a regular file. */
 interface Renaming {
   readonly from: string;
   readonly to: string;
 }
 
 export class ExportOutput {
-  /** Undefined for standard output. */
+  /** The output path; undefined for standard output. */
   readonly #path: string | undefined;
   readonly #renaming: Renaming | undefined;
-  /** Takes the text. */
+  /** The stream that the export text is written to. */
   readonly #stream: Writable;
-  /** Resolves when everything is in the file. */
+  /** Resolves when all output has been written to the file. */
   readonly #whole: Promise<void>;
   #isEnded = false;
 
-  /** Text is compressed if the name of the file ends in `.gz`. */
+  /** Opens the output. It is compressed if the file name ends in `.gz`. */
   static async open(path: string | undefined): Promise<ExportOutput> {
     if (path === undefined || path === '-') return new ExportOutput(undefined, undefined);
     const existing = await stat(path).catch(() => undefined);
@@ -54,7 +54,7 @@ export class ExportOutput {
     this.#stream.on('error', () => undefined); // write() or complete() reports it
   }
 
-  /** Resolves when the text has been passed on. Rejects with IO_ERROR. */
+  /** Resolves when the stream has accepted the text. Rejects with IO_ERROR. */
   write(text: string): Promise<void> {
     return new Promise((resolve, reject) => {
       const stream = this.#stream;

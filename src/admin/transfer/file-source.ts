@@ -1,5 +1,5 @@
-// Reads a file, an append-only directory or standard input. The first bytes of a file decide how it
-// is read, not its name: as a file of Redis or as JSON, in both cases also compressed by gzip.
+// Reads a file, an append-only directory or standard input. The format is detected from the first
+// bytes, not from the name: a Redis file or JSON, either of them optionally gzip-compressed.
 
 import { fstatSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
@@ -27,7 +27,7 @@ const HEAD_BYTES = 16;
 const FORMATS =
   'Import reads JSON lines as kvorum export writes them, RDB files and append-only files.';
 
-/** Formats that people have at hand but that are not read, by their first bytes. */
+/** Common but unsupported formats, recognized by their first bytes. */
 const FOREIGN: readonly (readonly [RegExp, string, string])[] = [
   [/^file /, 'the manifest of an append-only directory', 'Name the directory.'],
   [/^PK/, 'a zip archive', 'Unpack it first.'],
@@ -36,7 +36,10 @@ const FOREIGN: readonly (readonly [RegExp, string, string])[] = [
   [/^BZh/, 'compressed by bzip2', 'Unpack it first: bunzip2 FILE.'],
 ];
 
-/** `path` is `-` for standard input. Rejects with BAD_OPTION, NEWER_FORMAT or IO_ERROR. */
+/**
+ * Reads the source at `path`, or standard input for `-`. Rejects with BAD_OPTION, NEWER_FORMAT or
+ * IO_ERROR.
+ */
 export async function readFileSource(path: string, content: SourceContent): Promise<void> {
   if (path === '-') {
     const hasEndMark = await readSingleFile(process.stdin, 'standard input', content);
@@ -60,7 +63,10 @@ export async function readFileSource(path: string, content: SourceContent): Prom
   }
 }
 
-/** Returns whether the content itself shows that it is whole, as an RDB file does. */
+/**
+ * Reads one file. Returns whether its content proves that it is complete, as the end marker of an
+ * RDB file does.
+ */
 async function readSingleFile(
   stream: Readable,
   name: string,
@@ -91,7 +97,7 @@ async function readAofDirectory(directory: AofDirectory, content: SourceContent)
   content.notes.add(`Read all ${paths.length} files that ${manifest} lists.`);
   const files: FileHandle[] = [];
   try {
-    // All are opened first, because a running server deletes them when it rewrites its log.
+    // All files are opened first, because a running server deletes them when it rewrites its log.
     for (const path of paths) {
       const fix = 'Copy the whole directory again, while the server is not rewriting it.';
       const file = await open(path).catch((error) => {
@@ -104,7 +110,8 @@ async function readAofDirectory(directory: AofDirectory, content: SourceContent)
       const name = paths[index] as string;
       const input = await openInput(streamOf(file), name);
       const end = await readRedisFile(input, content, replay);
-      // An empty base of commands is an empty server, but an RDB file is never empty.
+      // An empty base file in command format means an empty server, but a valid RDB file is never
+      // empty.
       const isCutOff =
         (end.truncatedBytes > 0 && index < files.length - 1) ||
         (input.head === '' && name.endsWith('.rdb'));
@@ -126,7 +133,7 @@ async function readRedisFile(
   return reader.end();
 }
 
-/** A crash of the server leaves such a tail, but so does an interrupted copy. */
+/** Records a truncated tail, which may come from a server crash or from an interrupted copy. */
 function recordTruncation(name: string, { truncatedBytes }: RedisFileEnd, content: SourceContent) {
   if (truncatedBytes === 0) return;
   content.truncatedTail = `the last ${numberText(truncatedBytes)} bytes of ${name}`;
@@ -150,7 +157,7 @@ async function* reportingErrors(stream: Readable, name: string): AsyncGenerator<
   }
 }
 
-/** A pipe may deliver the first bytes one by one. */
+/** Accumulates the first bytes of the input, because a pipe may deliver them one by one. */
 async function readHead(rest: AsyncGenerator<Buffer, void>, name: string): Promise<OpenInput> {
   let first: Buffer = Buffer.alloc(0);
   while (first.length < HEAD_BYTES) {

@@ -10,26 +10,29 @@ import { excerpt, Omissions } from './omissions.ts';
 import type { SourceContent } from './source-content.ts';
 
 export interface PlanOptions {
-  /** The keyspace that gets all keys; undefined if each goes to the keyspace that it names. */
+  /** The target keyspace for all keys; undefined if each key goes to the keyspace that it names. */
   readonly keyspace: string | undefined;
   /** Whether the keyspaces of the target will be compared with the source. */
   readonly compares: boolean;
 }
 
 export class ImportPlan {
-  /** For each keyspace of the target, the keyspaces of the source that go there. */
+  /** Maps each target keyspace to the source keyspaces that are imported into it. */
   readonly sources = new Map<string, string[]>();
   /** The keyspaces of the target; undefined if they are not needed, or cannot be listed. */
   targetKeyspaces: readonly ListedKeyspace[] | undefined;
-  /** The number of keys that can be imported, by the keyspace of the source. */
+  /** Maps each source keyspace to its number of importable keys. */
   readonly counts = new Map<string, number>();
   /** The keys that cannot be imported. */
   readonly misfits = new Omissions();
-  /** The keyspace of the target for each keyspace of the source that has one. */
+  /** Maps each source keyspace to its target keyspace, if it has one. */
   readonly #destinations = new Map<string, string>();
   #lacksKeyspace = false;
 
-  /** Opens the keyspaces of the target. Rejects with BAD_OPTION, or if it is unreachable. */
+  /**
+   * Builds the plan and opens the target keyspaces. Rejects with BAD_OPTION, or if the target is
+   * unreachable.
+   */
   static async make(
     content: SourceContent,
     target: ImportTarget,
@@ -56,7 +59,7 @@ export class ImportPlan {
     return this.#destinations.get(keyspace);
   }
 
-  /** Returns undefined for a key that can be imported. */
+  /** Returns why a key cannot be imported, or undefined if it can. */
   reasonToSkip(found: Found): string | undefined {
     if (isMisfit(found)) return `${found.misfit}${found.size?.[0] === 0 ? ', possibly empty' : ''}`;
     if (found.key.length > KEY_BYTES_MAX) return LONG_KEY;
@@ -115,7 +118,7 @@ export class ImportPlan {
   }
 }
 
-/** Whether the key has expired, so that the source does not have it any more. */
+/** Returns whether all values of the key have expired. */
 export function isGone(found: Found, nowMs: number): boolean {
   return (isMisfit(found) ? [found] : found.values).every((each) => hasExpired(each, nowMs));
 }

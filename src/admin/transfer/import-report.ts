@@ -1,4 +1,4 @@
-// Counts what happened to each key of an import, and writes it to the file of --report.
+// Counts the outcome of each key of an import and writes it to the --report file.
 
 import { closeSync, fchmodSync, fstatSync, openSync, writeFileSync } from 'node:fs';
 import { KvorumError } from '../../base/errors.ts';
@@ -15,7 +15,7 @@ export class ImportReport {
   readonly #file: { readonly path: string; readonly descriptor: number } | undefined;
   #buffered = '';
 
-  /** The file lists keys, so it is private to its owner. Throws IO_ERROR. */
+  /** Opens the report file, private to its owner because it lists keys. Throws IO_ERROR. */
   constructor(path: string | undefined) {
     if (path === undefined) return;
     try {
@@ -27,13 +27,13 @@ export class ImportReport {
     }
   }
 
-  /** The number of keys of the source that are done. */
+  /** The number of source keys processed so far. */
   get done(): number {
     const { written, same, kept, expired, skipped } = this.counts;
     return written + same + kept + expired + skipped;
   }
 
-  /** Throws IO_ERROR. */
+  /** Counts and records the outcome of a key. Throws IO_ERROR. */
   add(keyspace: string, key: Buffer, outcome: Outcome): void {
     if (typeof outcome === 'string') {
       this.counts[outcome] += 1;
@@ -52,7 +52,7 @@ export class ImportReport {
     if (this.#buffered.length > BUFFERED_CHARACTERS_MAX) this.flush();
   }
 
-  /** Throws IO_ERROR. */
+  /** Writes the buffered lines. Throws IO_ERROR. */
   flush(): void {
     if (this.#file === undefined) return;
     try {

@@ -1,4 +1,5 @@
-// The cluster that an import writes to, or a Redis server in its place: clients for its keyspaces.
+// The target of an import, a Kvorum cluster or a Redis server, with clients for each of its
+// keyspaces.
 
 import { hasCode } from '../../base/errors.ts';
 import { Cluster, type ClusterOptions, type ClusterRequest } from '../../client/cluster.ts';
@@ -8,7 +9,7 @@ import { type ListedKeyspace, listKeyspaces } from './cluster-reader.ts';
 export type TargetOptions = Omit<ClusterOptions, 'keyspace'>;
 export type TargetRequest = Omit<ClusterRequest, 'signal'>;
 
-/** Each has a connection to every node. */
+/** Number of clients per keyspace. Each client has a connection to every node. */
 const CLIENTS = 3;
 
 export class ImportTarget {
@@ -20,7 +21,7 @@ export class ImportTarget {
     this.#options = options;
   }
 
-  /** Rejects with NO_SUCH_KEYSPACE, UNREACHABLE or NO_ANSWER. */
+  /** Opens the clients of a keyspace. Rejects with NO_SUCH_KEYSPACE, UNREACHABLE or NO_ANSWER. */
   async open(keyspace: string): Promise<void> {
     if (this.#clients.has(keyspace)) return;
     const clients = Array.from(
@@ -36,14 +37,14 @@ export class ImportTarget {
     this.#clients.set(keyspace, clients);
   }
 
-  /** The keyspace must be open. Rejects with the error that the target answers. */
+  /** Sends a command to a keyspace, which must be open. Rejects with the target's error reply. */
   send(keyspace: string, request: TargetRequest): Promise<RespValue> {
     const clients = this.#clients.get(keyspace) as readonly Cluster[];
     this.#next = (this.#next + 1) % CLIENTS;
     return (clients[this.#next] as Cluster).send({ ...request, signal: undefined });
   }
 
-  /** Sends a command that belongs to no keyspace. Any keyspace must be open. */
+  /** Sends a command that is not specific to a keyspace. At least one keyspace must be open. */
   sendToAny(request: Omit<TargetRequest, 'key'>): Promise<RespValue> {
     return this.send(this.#anyKeyspace(), { ...request, key: undefined });
   }

@@ -1,17 +1,17 @@
-// Cuts a stream of JSON into its outermost objects. Whatever stands between them may be line ends
-// of any kind, commas and the brackets of an array, so that files with one object in a line, with
-// one array, and with objects over several lines are all the same.
+// Splits a JSON stream into its top-level objects. Line endings of any kind, commas and array
+// brackets are allowed between them, so JSON lines, a single array and multi-line objects are all
+// read alike.
 //
-// It bounds the size, the depth and the number of values of an object before JSON.parse sees it.
+// The splitter limits the size, depth and number of values of an object before JSON.parse sees it.
 
 import { badOption } from '../../config/bad-option.ts';
 import { excerpt } from './omissions.ts';
 
 export interface CutObject {
   readonly json: Buffer;
-  /** The line in which it begins; the first is 1. */
+  /** The 1-based line in which the object begins. */
   readonly line: number;
-  /** The number of fields at all depths, as written. JSON.parse drops those that repeat a name. */
+  /** The number of fields at all depths, including duplicates, which JSON.parse would drop. */
   readonly fields: number;
 }
 
@@ -24,20 +24,26 @@ const CR = 0x0d;
 const [OPENING, CLOSING] = [0x7b, 0x7d];
 const [ARRAY, ARRAY_END] = [0x5b, 0x5d];
 const BETWEEN = new Set(Buffer.from(' \t\r\n,'));
-/** The largest entry has 20 MiB of siblings, of which JSON may write each byte with six. */
+/**
+ * Maximum size of an object. The largest entry has 20 MiB of siblings, and JSON may escape each
+ * byte as six.
+ */
 const OBJECT_BYTES_MAX = 128 * 1024 * 1024;
-/** An entry is four levels deep. Below this limit the message can say which field is wrong. */
+/**
+ * Maximum nesting depth. An entry is only four levels deep, but the margin lets the error message
+ * name the wrong field.
+ */
 const DEPTH_MAX = 32;
-/** Enough for a hundred thousand siblings. */
+/** Maximum number of commas in an object, enough for a hundred thousand siblings. */
 const COMMAS_MAX = 200_000;
 
 export class JsonCutter {
   readonly #name: string;
-  /** The bytes of the current object that came in earlier pieces. */
+  /** The bytes of the current object from earlier chunks. */
   #parts: Buffer[] = [];
   #partsBytes = 0;
   #startLine = 1;
-  /** 0 between objects. */
+  /** The current nesting depth; 0 between objects. */
   #depth = 0;
   #fields = 0;
   #commas = 0;
@@ -47,7 +53,7 @@ export class JsonCutter {
   #line = 1;
   #isAfterCr = false;
 
-  /** `name` is the name of the file. */
+  /** `name` is the file name for error messages. */
   constructor(name: string) {
     this.#name = name;
   }

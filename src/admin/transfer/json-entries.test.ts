@@ -7,7 +7,7 @@ import type { Entry } from './entry.ts';
 import { lineOf } from './json-entries.ts';
 import { foundInJson, piecesOf } from './test-found.ts';
 
-/** Objects as parsers make them. */
+/** Generates objects with a normal prototype, as parsers create them. */
 const PLAIN = { noNullPrototype: true };
 const text = fc.string({ unit: 'binary', maxLength: 20 }).map((each) => Buffer.from(each));
 const noise = fc.uint8Array({ maxLength: 20 }).map((each) => Buffer.from(each));
@@ -23,7 +23,7 @@ const entry: fc.Arbitrary<Entry> = fc.record(
   PLAIN,
 );
 
-it('an export is read back as it was, in pieces of any length', () => {
+it('an export reads back unchanged, in chunks of any length', () => {
   const entries = fc.array(entry, { maxLength: 5 });
   const property = fc.property(entries, fc.integer({ min: 1, max: 50 }), (written, length) => {
     const lines = Buffer.from(written.map(lineOf).join(''));
@@ -32,7 +32,7 @@ it('an export is read back as it was, in pieces of any length', () => {
   fc.assert(property, casesOf(300));
 });
 
-describe('files as people save them', () => {
+describe('common JSON layouts', () => {
   const usual = '{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n';
   const expected = foundInJson([Buffer.from(usual)]);
   const forms: Readonly<Record<string, string>> = {
@@ -50,7 +50,7 @@ describe('files as people save them', () => {
   }
 });
 
-describe('what is refused names its line', () => {
+describe('an error names its line', () => {
   const cases: readonly (readonly [json: string, message: RegExp])[] = [
     ['{"key":"a"}', /jsonl:2: the entry has no "value"/],
     ['{"value":"a"}', /jsonl:2: the entry has no "key"/],
@@ -86,7 +86,7 @@ describe('a time', () => {
     return (found as Entry).values[0]?.expiresAt;
   };
 
-  it('is read in the forms that mean one moment', () => {
+  it('is accepted in all unambiguous forms', () => {
     const ms = Date.UTC(2032, 1, 29, 10, 30);
     const forms = [
       ...[ms, String(ms), '2032-02-29T10:30:00.000Z', '2032-02-29 10:30:00.000000+00'],
@@ -112,7 +112,7 @@ describe('a time', () => {
   });
 });
 
-it('a damaged export is read or refused', () => {
+it('a corrupt export is either read or rejected', () => {
   const samples = fc.sample(entry, 20).map((each) => Buffer.from(lineOf(each).repeat(2)));
   const property = fc.property(mutants(samples), (file) => {
     answerOf(() => foundInJson(piecesOf(file, 7)), ['BAD_OPTION']);

@@ -1,9 +1,10 @@
-// Entries as JSON, one in a line, as docs/moving.md describes them:
+// Encodes and decodes entries as JSON lines, as described in docs/moving.md:
 //
 //   {"keyspace":"default","key":"greeting","value":"hello","expiresAt":1798041622117}
 //   {"keyspace":"siblings","key":{"base64":"/wA="},"value":"new","siblings":[{"value":"old"}]}
 //
-// Nothing is guessed and nothing ignored: an unknown field could be an expiry by another name.
+// Parsing is strict. Unknown fields are rejected, because such a field could be an expiry under
+// another name.
 
 import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
@@ -14,12 +15,15 @@ import type { CutObject } from './json-cutter.ts';
 import { formatExpiry, parseExpiry } from './json-times.ts';
 import { excerpt } from './omissions.ts';
 
-/** Ends an export to a pipe that has failed, so that its reader does not take it for complete. */
+/**
+ * The last line of a failed export to a pipe, so that the reader does not mistake the export for
+ * complete.
+ */
 export const INCOMPLETE_LINE = '{"error":"this export is incomplete"}\n';
 
 type Text = string | { readonly base64: string };
 
-/** The line of an entry, with its line end. */
+/** Formats an entry as a JSON line, including the newline. */
 export function lineOf({ keyspace, key, values }: Entry): string {
   const [newest, ...siblings] = values.map(({ value, expiresAt }) => {
     return {
@@ -31,7 +35,7 @@ export function lineOf({ keyspace, key, values }: Entry): string {
   return `${JSON.stringify({ keyspace, key: textOf(key), ...newest, ...others })}\n`;
 }
 
-/** Bytes as JSON: text, or base64 where they are none. */
+/** Encodes bytes for JSON: as a string if they are valid UTF-8, otherwise as base64. */
 export function textOf(bytes: Buffer): Text {
   return isUtf8(bytes) ? bytes.toString('utf8') : { base64: bytes.toString('base64') };
 }
@@ -40,7 +44,7 @@ const FIELDS = ['keyspace', 'key', 'value', 'expiresAt', 'siblings'];
 const SIBLING_FIELDS = ['value', 'expiresAt'];
 const KEYSPACE_NAME = /^[^\p{Cc}]{1,255}$/u;
 
-/** `where` is `file:line`, for messages. Throws BAD_OPTION. */
+/** Parses an entry. `where` is `file:line`, for error messages. Throws BAD_OPTION. */
 export function entryIn({ json, fields: written }: CutObject, where: string): Found {
   if (json.equals(INCOMPLETE)) {
     throw wrong(where, 'the export that wrote this has failed', 'Repeat the export.');
@@ -66,7 +70,10 @@ export function entryIn({ json, fields: written }: CutObject, where: string): Fo
 
 const INCOMPLETE = Buffer.from(INCOMPLETE_LINE.trimEnd());
 
-/** The cutter has bounded the depth. */
+/**
+ * Counts the fields at all depths. The recursion is bounded, because the splitter has limited the
+ * depth.
+ */
 function countFields(json: unknown): number {
   if (typeof json !== 'object' || json === null) return 0;
   const values: unknown[] = Object.values(json);

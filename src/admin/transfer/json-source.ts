@@ -8,7 +8,10 @@ import { excerpt } from './omissions.ts';
 import type { OpenInput } from './open-input.ts';
 import type { SourceContent } from './source-content.ts';
 
-/** Rejects with BAD_OPTION, which names the line, or with IO_ERROR. */
+/**
+ * Adds the file's entries to `content`. Rejects with BAD_OPTION, which names the line, or with
+ * IO_ERROR.
+ */
 export async function readJson(input: OpenInput, content: SourceContent): Promise<void> {
   const { name } = input;
   const cutter = new JsonCutter(name);
@@ -46,7 +49,10 @@ async function* toUtf8({ name, head, pieces }: OpenInput): AsyncGenerator<Buffer
   if (decoder !== undefined) yield decode(decoder, undefined, name);
 }
 
-/** Without a byte-order mark, UTF-16 shows by the zero beside the first bracket. */
+/**
+ * Detects the encoding. Without a byte-order mark, UTF-16 is recognized by the zero byte next to
+ * the first bracket.
+ */
 function detectEncoding(head: string, name: string): 'utf-8' | 'utf-16le' | 'utf-16be' {
   if (/^(\xff\xfe\0\0|\0\0\xfe\xff)/.test(head)) {
     throw badOption(`${name} is UTF-32`, 'Save it again, as UTF-8.');

@@ -1,9 +1,12 @@
-// The field `expiresAt` of an entry. A time is accepted only if it can mean one moment: a misread
-// expiry deletes a key early, or keeps a session for ever.
+// Parses and formats the `expiresAt` field of an entry. Only unambiguous times are accepted,
+// because a misread expiry deletes a key early or keeps a session forever.
 
-/** 2001-09-09. A smaller number is a time to live, or seconds since 1970. */
+/** Minimum timestamp, 2001-09-09. A smaller number is probably a time to live, or Unix seconds. */
 const MS_MIN = 1e12;
-/** The years 2001 to 2243 in microseconds. As milliseconds they are 30,000 years away. */
+/**
+ * The years 2001 to 2243 in microseconds. Read as milliseconds, these values would be 30,000 years
+ * away.
+ */
 const MICROSECONDS = { min: 1e15, max: 8.64e15 };
 
 const MONTHS = 'jan feb mar apr may jun jul aug sep oct nov dec'.split(' ');
@@ -13,7 +16,10 @@ const CLOCK = String.raw`(?<hour>\d\d?):(?<minute>\d\d)(?::(?<second>\d\d)(?:[.,
 const OFFSET = String.raw`(?<sign>[-+])(?<zoneHours>\d\d)(?::?(?<zoneMinutes>\d\d))?`;
 const ZONE = `(?:z|utc|gmt|(?:utc|gmt)?${OFFSET})`;
 
-/** The year comes first, or the month has a name: ISO 8601, RFC 5322, and JavaScript's form. */
+/**
+ * Accepted date formats, in which the year comes first or the month is a name: ISO 8601, RFC 5322
+ * and JavaScript's format.
+ */
 const FORMS = [
   String.raw`(?<year>\d{4}|\+\d{6})[-/](?<month>\d\d?)[-/](?<day>\d\d?)[t ]`,
   String.raw`${WEEKDAY}(?<day>\d\d?) ${MONTH_NAME} (?<year>\d{4}),? `,
@@ -21,12 +27,14 @@ const FORMS = [
 ].map((date) => new RegExp(`^${date}${CLOCK} ?${ZONE}$`, 'i'));
 const TEXT_LENGTH_MAX = 64;
 
-/** Returns the field for an export: a number, unless an import would take it for microseconds. */
+/**
+ * Formats the field for an export: a number, unless an import would mistake it for microseconds.
+ */
 export function formatExpiry(ms: number): number | string {
   return looksLikeMicroseconds(ms) ? new Date(ms).toISOString() : ms;
 }
 
-/** Returns milliseconds since 1970, 0 for "never", or why the field is refused. */
+/** Returns Unix milliseconds, 0 for "never", or the reason for rejecting the field. */
 export function parseExpiry(field: unknown): number | { readonly fault: string } {
   if (field === undefined || field === null) return 0;
   if (typeof field === 'string' && !/^\d+$/.test(field)) return parseDate(field);

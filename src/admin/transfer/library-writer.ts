@@ -9,7 +9,10 @@ import type { Omissions } from './omissions.ts';
 
 const REFUSALS = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'] as const;
 
-/** Returns the names of the libraries that the target has afterwards. The others are omissions. */
+/**
+ * Loads the libraries and returns the names of those that the target has afterwards. The others are
+ * added to `omissions`.
+ */
 export async function writeLibraries(
   libraries: ReadonlyMap<string, Buffer>,
   target: ImportTarget,

@@ -15,9 +15,9 @@ const KEYWORD_BYTES_MAX = 64;
 export type TimeUnit = 'ex' | 'px' | 'exat' | 'pxat';
 
 export class LoggedCommand {
-  /** The name is word 0. */
+  /** The command name followed by its arguments. */
   readonly words: readonly Buffer[];
-  /** In lower case. */
+  /** The command name in lower case. */
   readonly name: string;
 
   constructor(words: readonly Buffer[]) {
@@ -35,12 +35,12 @@ export class LoggedCommand {
     return word;
   }
 
-  /** The word in lower case; empty if there is none. */
+  /** Returns a word in lower case, or an empty string if it is missing. */
   keyword(index: number): string {
     return this.words[index]?.toString('latin1', 0, KEYWORD_BYTES_MAX).toLowerCase() ?? '';
   }
 
-  /** The words from `index` on, in lower case. */
+  /** Returns the words from `index` on, in lower case. */
   keywords(index: number): string[] {
     return this.words.slice(index).map((_, offset) => this.keyword(index + offset));
   }
@@ -51,7 +51,7 @@ export class LoggedCommand {
     return integer;
   }
 
-  /** A number that is not negative. */
+  /** Parses a non-negative integer argument. */
   count(index: number): number {
     const count = Number(this.integer(index));
     if (count < 0) throw this.malformed();
@@ -62,7 +62,10 @@ export class LoggedCommand {
     return String(this.count(index));
   }
 
-  /** Servers log absolute times. A relative time counts from now, as when Redis loads it. */
+  /**
+   * Parses an expiry argument into an absolute time. Servers log absolute times; a relative time
+   * counts from now, as when Redis loads the file.
+   */
   expiry(index: number, unit: TimeUnit): number {
     const ms = Number(this.integer(index)) * (unit.startsWith('e') ? 1_000 : 1);
     return clampExpiry(unit.endsWith('at') ? ms : Date.now() + ms);

@@ -1,6 +1,6 @@
 // An input file that was opened for an import.
 
-/** The bytes of a file, and the first of them as Latin-1 text. */
+/** An opened input: its bytes, and its first bytes as Latin-1 text. */
 export interface OpenInput {
   readonly name: string;
   readonly head: string;

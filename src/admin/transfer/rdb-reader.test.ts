@@ -1,4 +1,4 @@
-// Reads RDB files that real servers have saved, and damaged ones.
+// Reads RDB files saved by real servers, and corrupt variants of them.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -58,7 +58,7 @@ for (const tool of SOURCE_TOOLS) {
       assert.throws(() => readRedisPieces([saved, saved]), /damaged/);
     });
 
-    it('is read or refused when it is damaged, in little memory', () => {
+    it('is either read or rejected when it is corrupt, with little memory', () => {
       const property = fc.property(mutants([saved]), (bytes) => {
         answerOf(() => readRedisPieces(piecesOf(bytes, 5_000)), ['BAD_OPTION', 'NEWER_FORMAT']);
       });
@@ -104,7 +104,7 @@ describe('records that the installed servers cannot be made to write', () => {
     assert.deepEqual(expiry(`${'\0'.repeat(7)}\x7f`), { '0:k': `v@${Number.MAX_SAFE_INTEGER}` });
   });
 
-  it('a newer version is read until it has an unknown type, and is not called damaged', () => {
+  it('a newer version is read up to an unknown type, and is not called corrupt', () => {
     assert.deepEqual(listFound(read('VALKEY099', STRING).found), { '0:k': 'v@0' });
     assert.throws(() => read('REDIS0042', '\x63\x01k'), { code: 'NEWER_FORMAT' });
     assert.throws(() => read('REDIS0010', '\x63\x01k'), /damaged/);

@@ -22,9 +22,9 @@ import {
 } from './rdb-types.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
 
-/** The versions of Redis 8.10 and Valkey 9.1, whose types and opcodes are all known here. */
+/** The RDB versions of Redis 8.10 and Valkey 9.1, up to which all types and opcodes are known. */
 const KNOWN_VERSION_MAX = { redis: 15, valkey: 80 };
-/** From this version on the file ends with a checksum. */
+/** The first RDB version that ends with a checksum. */
 const CHECKSUM_SINCE = 5;
 const CHECKSUM_BYTES = 8;
 const AUX_NAME_BYTES_MAX = 64;
@@ -48,7 +48,7 @@ const OPCODE = {
 } as const;
 
 export interface RdbFacts {
-  /** Whether the file says that it is the base of an append-only directory. */
+  /** Whether the file is marked as the base of an append-only directory. */
   readonly isAofBase: boolean;
 }
 
@@ -73,7 +73,7 @@ class RdbReader {
   readonly #templates = new Map<number, number>();
   #keyspace = '0';
   #isAofBase = false;
-  /** These two apply to the next key. */
+  /** The expiry and metadata flag for the next key. */
   #expiresAt = 0;
   #hasMetadata = false;
 
@@ -155,8 +155,8 @@ class RdbReader {
   }
 
   /**
-   * Skips data of a module that belongs to no key, such as the definitions of search indexes. A
-   * module that is loaded but unused writes only counters, which are no loss.
+   * Skips module data that belongs to no key, such as search index definitions. A loaded but unused
+   * module writes only counters, which are not reported as omitted.
    */
   *#skipModuleAux(): Reading<void> {
     const name = yield* readModuleName(this.#input);
@@ -164,7 +164,7 @@ class RdbReader {
     if (yield* skipModuleFields(this.#input)) this.#content.omissions.add('data of a module', name);
   }
 
-  /** id │ number of fields │ their names */
+  /** Reads a hash template: id │ number of fields │ field names */
   *#readTemplate(): Reading<void> {
     if (this.#isValkey) throw this.#unknown(`opcode ${OPCODE.hashTemplate}`);
     if (this.#templates.size === TEMPLATES_MAX) throw badBytes('it has too many hash templates');
@@ -174,7 +174,7 @@ class RdbReader {
     this.#templates.set(id, fields);
   }
 
-  /** name of the migration │ number of ranges │ { first slot │ last slot }* */
+  /** Skips a slot import: migration name │ number of ranges │ { first slot │ last slot }* */
   *#skipSlotImport(): Reading<void> {
     yield* skipString(this.#input);
     yield* skipItems(this.#input, { lengths: 2 });
@@ -199,12 +199,18 @@ class RdbReader {
   }
 }
 
-/** Stands for a key that is too long even to be read. It is unique, and too long to import. */
+/**
+ * Returns a placeholder for a key that is too long to be read. The placeholder is unique and too
+ * long to import.
+ */
 function placeholderKey(position: number): Buffer {
   return Buffer.from(`(key before byte ${position})`.padEnd(KEY_BYTES_MAX + 1));
 }
 
-/** The id of a module type is a 64-bit length: nine base64url digits and a 10-bit version. */
+/**
+ * Reads a module's name from its type id, a 64-bit length made of nine base64url digits and a
+ * 10-bit version.
+ */
 function* readModuleName(input: ByteInput): Reading<string> {
   const first = yield* input.u8();
   if (first === 0x81) return (yield* input.take(8)).toString('base64url').slice(0, 9);

@@ -8,14 +8,14 @@ import { readLength, skipString } from '../../rdb/rdb-string.ts';
 
 export const STRING_TYPE = 0;
 export const MODULE_VALUE = 'value of a module';
-/** Valkey numbers its own RDB versions from here on. */
+/** The first of Valkey's own RDB version numbers. */
 export const VALKEY_VERSION_MIN = 80;
 
 const STREAM_ID_BYTES = 16;
 /** The size of a time, a double and a 64-bit integer. */
 const WORD_BYTES = 8;
 
-/** The number of fields of each hash template in the file, by its id (Redis 8.10). */
+/** Maps the id of each hash template in the file to its number of fields (Redis 8.10). */
 export type HashTemplates = ReadonlyMap<number, number>;
 
 export interface OtherType {
@@ -97,7 +97,10 @@ export function* skipItems(input: ByteInput, layout: ItemLayout): Reading<void> 
   }
 }
 
-/** A score is text after its length; the lengths from 253 on stand for NaN and the infinities. */
+/**
+ * Skips a sorted set whose scores are length-prefixed text. Lengths from 253 on encode NaN and the
+ * infinities.
+ */
 function* skipOldSortedSet(input: ByteInput): Reading<void> {
   for (let left = yield* readLength(input); left > 0; left--) {
     yield* skipString(input);
@@ -126,7 +129,7 @@ function* skipTemplateValues(input: ByteInput, templates: HashTemplates): Readin
   yield* skipStrings(input, fields);
 }
 
-/** count │ 0, or 1 and the insert position │ { index │ tag │ value }* */
+/** Skips an array: count │ 0, or 1 and the insert position │ { index │ tag │ value }* */
 function* skipArray(input: ByteInput): Reading<void> {
   const count = yield* readLength(input);
   if ((yield* readLength(input)) !== 0) yield* readLength(input);
@@ -139,10 +142,13 @@ function* skipArray(input: ByteInput): Reading<void> {
   }
 }
 
-/** The generations of the format came with Redis 5.0, 7.0, 7.2, 8.6 and 8.8. */
+/**
+ * Skips a stream. Format generations 1 to 5 were introduced by Redis 5.0, 7.0, 7.2, 8.6 and 8.8.
+ */
 function* skipStream(input: ByteInput, generation: 1 | 2 | 3 | 4 | 5): Reading<void> {
   yield* skipItems(input, { strings: 2 });
-  // The length and the last id; then the first id, the last deleted id and the entries ever added.
+  // Skips the length and last id and, from generation 2 on, the first id, last deleted id and count
+  // of entries ever added.
   yield* skipLengths(input, generation === 1 ? 3 : 8);
   for (let groups = yield* readLength(input); groups > 0; groups--) {
     yield* skipString(input);

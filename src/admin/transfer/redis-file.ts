@@ -1,4 +1,4 @@
-// Reads one file of a Redis server, piece by piece: an RDB file, an append-only file, or an RDB
+// Incrementally reads one file of a Redis server: an RDB file, an append-only file, or an RDB
 // preamble followed by commands.
 //
 //   [ RDB file ] │ { "#" annotation CRLF  or  "*" count CRLF { "$" length CRLF bytes CRLF }+ }*
@@ -26,7 +26,10 @@ export function isRedisFile(head: string): boolean {
 }
 
 export interface RedisFileEnd {
-  /** Bytes at the end that are an incomplete command or transaction, and were not replayed. */
+  /**
+   * Number of trailing bytes that were not replayed because they are an incomplete command or
+   * transaction.
+   */
   readonly truncatedBytes: number;
   /** Whether the file is the base of an append-only directory, and no command follows it. */
   readonly isBareBase: boolean;
@@ -51,7 +54,7 @@ export class RedisFileReader {
     this.#replay = replay;
   }
 
-  /** Throws BAD_OPTION, NEWER_FORMAT or IO_ERROR. */
+  /** Parses the next chunk. Throws BAD_OPTION, NEWER_FORMAT or IO_ERROR. */
   push(piece: Buffer): void {
     this.#input.add(piece);
     try {
@@ -104,7 +107,7 @@ function* peek(input: ByteInput): Reading<string> {
   return String.fromCharCode(yield* input.peek());
 }
 
-/** Returns undefined for an annotation, such as a timestamp. */
+/** Reads one command. Returns undefined for an annotation, such as a timestamp. */
 function* readCommand(input: ByteInput): Reading<Buffer[] | undefined> {
   if ((yield* peek(input)) === '#') {
     yield* input.line(LINE_BYTES_MAX);

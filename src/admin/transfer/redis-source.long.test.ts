@@ -1,4 +1,4 @@
-// Reads running servers while things happen to them.
+// Tests reading from running servers during disconnects, replication and slot migration.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -14,7 +14,7 @@ import { SourceContent } from './source-content.ts';
 import { parseSourceUrl } from './source-url.ts';
 import { LIBRARY, listFound, startSourceCluster, TestSource } from './test-source-server.ts';
 
-/** `afterFirstKey` runs while the import stands still. */
+/** Reads a live source. `afterFirstKey` runs while the import is paused. */
 async function read(url: string, options: { afterFirstKey?: () => void; tls?: TlsTrust } = {}) {
   const content = new SourceContent((keys) => keys === 1 && options.afterFirstKey?.());
   try {
@@ -45,7 +45,7 @@ it('a URL may have any password, and is never repeated in a message', () => {
 });
 
 it(
-  'a server that closes the connection is read whole',
+  'a server that closes the connection is still read completely',
   requires('redis7', 'redis-cli'),
   async (t) => {
     const source = await TestSource.start('redis7');
@@ -57,7 +57,7 @@ it(
   },
 );
 
-it('what a user may not read is named, and the rest arrives', requires('redis7'), async (t) => {
+it('keys that the user may not read are reported, the rest is read', requires('redis7'), async (t) => {
   const source = await TestSource.start('redis7');
   t.after(() => source.stop());
   const rights = '+info +scan +type +strlen +get +pttl +multi +exec';

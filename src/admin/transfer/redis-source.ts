@@ -1,4 +1,4 @@
-// Reads a running Redis or Valkey server, or all primaries of a cluster. It goes on serving:
+// Reads a running Redis or Valkey server, or all primaries of a cluster. The source keeps serving:
 // keys are listed with SCAN and read a page at a time.
 //
 // A key that moves from a primary that is scanned later to one that was scanned earlier escapes
@@ -16,7 +16,7 @@ import { infoField, refusal, type Shard, SourceServers } from './source-servers.
 import type { SourceUrl } from './source-url.ts';
 
 const SCAN_COUNT = 1_000;
-/** The values that are requested together have at most so many bytes, or are one value. */
+/** Maximum total size of the values requested together, unless a single value is larger. */
 const BATCH_BYTES = 16 * 1024 * 1024;
 const TYPE_NAMES = new Map([
   ...['list', 'set', 'hash', 'stream', 'array'].map((type) => [type, type] as const),
@@ -28,7 +28,7 @@ interface LiveOptions {
   readonly timeoutMs: number;
 }
 
-/** Rejects with BAD_OPTION, UNREACHABLE, NO_ANSWER or IO_ERROR. */
+/** Reads the source into `content`. Rejects with BAD_OPTION, UNREACHABLE, NO_ANSWER or IO_ERROR. */
 export async function readLiveSource(
   url: SourceUrl,
   content: SourceContent,
@@ -47,7 +47,10 @@ export async function readLiveSource(
 class LiveReader {
   readonly #servers: SourceServers;
   readonly #content: SourceContent;
-  /** PTTL is inexact by the delay of its reply, but not every server or user has PEXPIRETIME. */
+  /**
+   * Whether to use PEXPIRETIME. PTTL is off by the delay of its reply, but not every server or user
+   * has PEXPIRETIME.
+   */
   #hasAbsoluteExpiry = false;
 
   constructor(servers: SourceServers, content: SourceContent) {
@@ -87,7 +90,8 @@ class LiveReader {
       for (const database of chosen === undefined ? used : [chosen]) {
         await this.#readShard({ address, database }, which);
       }
-      // A replica that synchronizes again replaces its data under the cursor.
+      // Checks the role again, because a replica that resynchronizes replaces its data during the
+      // scan.
       const later = await this.#readInfo(address);
       this.#checkRole(address, later);
       const isReplica = infoField(later, 'role') === 'slave';
@@ -129,7 +133,7 @@ class LiveReader {
   async #readShard(shard: Shard, which: 'all' | 'missing'): Promise<void> {
     const scan = (cursor: string) => {
       const page = this.#servers.require(shard, 'SCAN', cursor, 'COUNT', SCAN_COUNT);
-      page.catch(() => undefined); // it rejects when it is awaited
+      page.catch(() => undefined); // the rejection surfaces when the page is awaited
       return page as Promise<readonly [cursor: Buffer, keys: readonly Buffer[]]>;
     };
     const isWanted = (key: Buffer) => {
@@ -142,7 +146,9 @@ class LiveReader {
     }
   }
 
-  /** Asks for the lengths first, so that the values in flight have a bounded size. */
+  /**
+   * Reads a page of keys. Requests their lengths first, to bound the size of the values in flight.
+   */
   async #readPage(shard: Shard, keys: readonly Buffer[]): Promise<void> {
     const lengths = await Promise.all(keys.map((key) => this.#send(shard, 'STRLEN', key)));
     let batch: (() => Promise<void>)[] = [];
@@ -161,7 +167,7 @@ class LiveReader {
     }
   }
 
-  /** The transaction keeps a writer from coming between the expiry and the value. */
+  /** Reads a key's expiry and value in one transaction, so that no write can come between them. */
   async #readString(shard: Shard, key: Buffer): Promise<void> {
     const isAbsolute = this.#hasAbsoluteExpiry;
     const commands = [
@@ -188,7 +194,7 @@ class LiveReader {
 
   /** Finds out why a key cannot be read as a string. */
   async #readFailed(shard: Shard, key: Buffer, error: ReplyError): Promise<void> {
-    // The other kind of NOPERM is about the command, and would fail for every key.
+    // This NOPERM is about the key. A NOPERM about the command would fail for every key.
     if (error.word === 'NOPERM' && /access/.test(error.text)) {
       this.#content.gap ??= 'its user may not read all keys';
       return this.#addMisfit(shard, key, 'key that the user of the source may not read');

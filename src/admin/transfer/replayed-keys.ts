@@ -1,14 +1,17 @@
-// The keys of a server while its append-only file is replayed. They live in the staging area. Large
-// strings are cached and changed in place: a log may have millions of SETBITs or APPENDs for one
-// value, and rewriting the value for each would take quadratic time.
+// The keys of a server while its append-only file is replayed, stored in the staging area. Large
+// strings are cached and changed in place, because a log may have millions of SETBITs or APPENDs
+// for one value, and rewriting the value each time would take quadratic time.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { isMisfit, type MovedValue, type SizeRange } from './entry.ts';
 import type { StagingArea } from './staging-area.ts';
 
-/** Rewriting a shorter string costs no more than any other row. */
+/**
+ * Minimum size of a cached string. Rewriting a shorter string costs no more than writing any other
+ * row.
+ */
 const CACHED_BYTES_MIN = 4 * 1024;
-/** Room for six of the largest values, each with its spare capacity. */
+/** Cache size, enough for six values of maximum size including their spare capacity. */
 const CACHE_BYTES_MAX = 256 * 1024 * 1024;
 const ALL_SLOTS = [0, SLOT_COUNT - 1] as const;
 
@@ -26,7 +29,7 @@ export class GrowingBytes {
     return this.#room.length;
   }
 
-  /** The bytes themselves, not a copy. */
+  /** A view of the bytes, not a copy. */
   get view(): Buffer {
     return this.#room.subarray(0, this.#length);
   }

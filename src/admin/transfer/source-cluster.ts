@@ -6,7 +6,7 @@ import { announcedAddress, type SourceServers } from './source-servers.ts';
 export interface ClusterLayout {
   /** The primaries that own slots, and those that are receiving their first slot. */
   readonly primaries: readonly Address[];
-  /** Changes when a slot gets another owner. */
+  /** A fingerprint of the slot assignment. It changes when a slot changes owner. */
   readonly fingerprint: string;
   /** Whether keys may be moving between primaries one by one. */
   readonly isMigrating: boolean;
@@ -31,8 +31,8 @@ export async function readLayout(servers: SourceServers, seed: Address): Promise
     }
   };
   await addOwnersKnownTo(seed);
-  // Each primary knows best which slots it has given away, and only it knows which it is sending.
-  // The loop also visits the primaries that it adds.
+  // Every primary is queried, because it knows best which slots it has handed over, and only it
+  // knows which slots it is migrating. The loop also visits the primaries that it adds.
   for (const address of primaries) {
     await addOwnersKnownTo(address);
     const nodes = await servers.send({ address, database: '0' }, 'CLUSTER', 'NODES');
@@ -44,7 +44,10 @@ export async function readLayout(servers: SourceServers, seed: Address): Promise
   return { primaries: [...primaries], fingerprint, isMigrating, isCovered: !owned.includes(0) };
 }
 
-/** A line of CLUSTER NODES is `id host:port@bus flags …`; `[slot->-id]` is a slot on its way. */
+/**
+ * Returns the targets of a node's slot migrations. A CLUSTER NODES line is `id host:port@bus flags
+ * …`, and `[slot->-id]` marks a migrating slot.
+ */
 function migrationTargets(nodes: string, asked: Address): Address[] {
   const ids = new Set([...nodes.matchAll(/\[\d+->-(\w+)\]/g)].map(([, id]) => id));
   return [...nodes.matchAll(/^(\w+) (\S*):(\d+)@/gm)]

@@ -1,11 +1,14 @@
 // Everything that was read from the source of an import. A source is read completely before the
-// first write, so that a damaged or ambiguous one is refused without changing the target.
+// first write, so that a corrupt or ambiguous source is rejected without changing the target.
 
 import type { Found } from './entry.ts';
 import { excerpt, Omissions } from './omissions.ts';
 import { StagingArea } from './staging-area.ts';
 
-/** A cluster takes 256 KiB of functions; this bound only protects the memory of the import. */
+/**
+ * Maximum total size of libraries. It only protects the memory of the import; a cluster accepts 256
+ * KiB of functions.
+ */
 export const LIBRARY_BYTES_MAX = 16 * 1024 * 1024;
 const FIRST_LINE_BYTES_MAX = 1_024;
 
@@ -13,15 +16,18 @@ export class SourceContent {
   /** The name of the source in messages. */
   name = '';
   readonly keys = new StagingArea();
-  /** What the source has, other than keys, that cannot be imported. */
+  /** Items other than keys that cannot be imported. */
   readonly omissions = new Omissions();
   /** Remarks for the user that do not change the exit code. */
   readonly notes = new Set<string>();
-  /** Why the source may lack keys of the server that it comes from; undefined if it is complete. */
+  /** Why the source may be missing keys of its server; undefined if it is complete. */
   gap: string | undefined;
-  /** Whether it came through a pipe, in a format that does not mark its end. */
+  /** Whether the source came through a pipe, in a format without an end marker. */
   mayBeCutOff = false;
-  /** Set if the last append-only file ends inside a command or a transaction. */
+  /**
+   * Describes the incomplete tail if the last append-only file ends inside a command or a
+   * transaction.
+   */
   truncatedTail: string | undefined;
   /** The database that the URL of a live source names. */
   database: string | undefined;
@@ -34,7 +40,7 @@ export class SourceContent {
     this.#onProgress = onProgress;
   }
 
-  /** The code of each function library, by its name. */
+  /** Maps the name of each function library to its code. */
   get libraries(): ReadonlyMap<string, Buffer> {
     return this.#libraries;
   }

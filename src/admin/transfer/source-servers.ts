@@ -1,6 +1,6 @@
-// The connections to the servers of a live source, one for each server and database. A connection
-// that the server closes, for example after its idle timeout, is opened again, and the request is
-// repeated: all requests are reads.
+// The connections to the servers of a live source, one per server and database. If a server closes
+// a connection, for example after its idle timeout, it is reopened and the request is retried. That
+// is safe because all requests are reads.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasCode, KvorumError } from '../../base/errors.ts';
@@ -24,16 +24,16 @@ export interface SourceOptions {
 }
 
 const RECONNECTS_MAX = 5;
-/** Errors that end by themselves: a slot moves, a replica is promoted, a script runs. */
+/** Transient errors, returned while a slot migrates, a replica is promoted or a script runs. */
 const TRANSIENT = new Set(['TRYAGAIN', 'CLUSTERDOWN', 'BUSY']);
-/** The first redirections are followed at once. */
+/** Number of redirections that are followed without a pause. */
 const IMMEDIATE_HOPS = 3;
 const PAUSE_MS = 100;
 
 export class SourceServers {
   readonly #options: SourceOptions;
   readonly #connections = new Map<string, Promise<RespConnection>>();
-  /** The run id of each server. A SCAN cursor means nothing to a server that has restarted. */
+  /** Maps each server to its run id, to detect a restart, which invalidates SCAN cursors. */
   readonly #runIds = new Map<Address, string | undefined>();
   #isClosed = false;
 
@@ -70,7 +70,7 @@ export class SourceServers {
   }
 
   /**
-   * Sends commands for one key to the server that has it, following MOVED and ASK. Returns the
+   * Sends commands for one key to the server that owns it, following MOVED and ASK. Returns the
    * first error reply, or else the last reply.
    */
   async sendForKey(first: Shard, commands: readonly Command[]): Promise<RespValue> {
@@ -129,7 +129,10 @@ export function infoField(info: string, name: string): string | undefined {
   return new RegExp(`^${name}:([^\\r\\n]*)`, 'm').exec(info)?.[1];
 }
 
-/** A server that does not know a host name leaves it out, and means the host that was asked. */
+/**
+ * Returns the address that a server announces. A missing host name means the host of the queried
+ * server.
+ */
 export function announcedAddress(host: string, port: number, asked: Address): Address {
   return joinAddress(host === '' || host === '?' ? splitAddress(asked).host : host, port);
 }
@@ -142,7 +145,10 @@ export function refusal(address: Address, reply: ReplyError): KvorumError {
   return badOption(`${address} refuses to be read: ${reply.text}`, fix);
 }
 
-/** A server that misses a client certificate ends the connection in one of several ways. */
+/**
+ * Adds TLS advice to any connection error, because a server that requires a client certificate
+ * closes the connection in various ways.
+ */
 function withTlsAdvice(error: unknown, tls: TlsTrust | undefined): unknown {
   if (!hasCode(error, 'UNREACHABLE')) return error;
   const fix =

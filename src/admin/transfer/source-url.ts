@@ -1,8 +1,8 @@
 // Parses the URL of a live source: redis://user:password@host:port/database.
 //
-// People paste passwords into URLs as they are, so the login is everything before the last `@`, and
-// may contain `/`, `?`, `#` and `@`. `%` with two hexadecimal digits is a byte; any other `%` is
-// itself. No message repeats the login.
+// Users paste passwords into URLs unescaped, so the login is everything before the last `@`, and
+// may contain `/`, `?`, `#` and `@`. `%` with two hexadecimal digits encodes a byte; any other `%`
+// is literal. Error messages never include the login.
 
 import { type Address, joinAddress } from '../../base/ids.ts';
 import { badOption } from '../../config/bad-option.ts';
@@ -17,7 +17,7 @@ export interface SourceUrl {
   readonly isEncrypted: boolean;
   /** The arguments of AUTH: none, a password, or a user and a password. */
   readonly login: readonly Buffer[];
-  /** Undefined for all databases. */
+  /** The database number; undefined means all databases. */
   readonly database: string | undefined;
 }
 

@@ -1,6 +1,6 @@
 // Holds the keys of a source in a temporary SQLite database until they are written. An import needs
-// them by name: to replay an append-only file, to notice a key that occurs twice, to read a live
-// server only once, and to find the keys that only the target has. On disk that takes constant
+// look-ups by key: to replay an append-only file, to detect duplicate keys, to read a live server
+// only once, and to find the keys that only the target has. Keeping them on disk takes constant
 // memory, however large the source is.
 //
 // SQLite creates the file when its cache is full, readable by the owner alone, and unlinks it at
@@ -15,10 +15,13 @@ import { slotOf } from '../../ring/slot.ts';
 import { type Found, isMisfit, KEY_BYTES_MAX, type MovedValue, type SizeRange } from './entry.ts';
 
 const CACHE_KIB = 64 * 1024;
-/** Redis has 16 databases by default; a cluster has 254 keyspaces at most. */
+/**
+ * Maximum number of source keyspaces. Redis has 16 databases by default, and a Kvorum cluster at
+ * most 254 keyspaces.
+ */
 const KEYSPACES_MAX = 16_384;
 
-/** The value is the last column, so that a query for the others does not read its pages. */
+/** The value is the last column, so that queries for other columns do not read its pages. */
 const SCHEMA = `
   PRAGMA journal_mode = OFF;
   PRAGMA cache_size = -${CACHE_KIB};
@@ -39,7 +42,7 @@ interface Row {
   readonly misfit: string | null;
   readonly expiresAt: number;
   readonly line: number;
-  /** The serialized siblings of an entry, or the size range of a misfit. */
+  /** The serialized siblings of an entry, or the size range of an unsupported key. */
   readonly extra: Uint8Array | null;
   readonly value?: Uint8Array | null;
 }
@@ -47,7 +50,7 @@ interface Row {
 export class StagingArea {
   readonly #database = new DatabaseSync('');
   readonly #statements = new Map<string, StatementSync>();
-  /** Rows name their keyspace by an id, so that SWAPDB changes no row. */
+  /** Maps each keyspace to the id that its rows use, so that SWAPDB changes no row. */
   readonly #spaces = new Map<string, number>();
 
   constructor() {
@@ -96,7 +99,7 @@ export class StagingArea {
     this.#spaces.set(a, second).set(b, first);
   }
 
-  /** The keyspaces that have keys. */
+  /** Returns the non-empty keyspaces. */
   keyspaces(): string[] {
     const sql = 'SELECT space FROM keys WHERE space = ? LIMIT 1';
     return [...this.#spaces].filter(([, id]) => this.#query(sql, id)).map(([keyspace]) => keyspace);
@@ -112,7 +115,7 @@ export class StagingArea {
     }
   }
 
-  /** Returns a key that has not expired in at least two of these keyspaces, if there is one. */
+  /** Returns a key that is live in at least two of these keyspaces, if there is one. */
   findSharedKey(keyspaces: readonly string[], nowMs: number): Buffer | undefined {
     const spaces = keyspaces.map((keyspace) => this.#spaceOf(keyspace)).join();
     const live = `space IN (${spaces}) AND misfit IS NULL AND expiresAt NOT BETWEEN 1 AND ?`;
@@ -161,7 +164,10 @@ export class StagingArea {
 
 const DIGEST_BYTES = 32;
 
-/** A key of hundreds of megabytes would bloat the index. It stays unique, and too long. */
+/**
+ * Truncates an oversized key, which could bloat the index by hundreds of megabytes. An appended
+ * hash keeps it unique and too long to import.
+ */
 function shortened(key: Buffer): Buffer {
   if (key.length <= KEY_BYTES_MAX + DIGEST_BYTES) return key;
   const digest = createHash('sha256').update(key).digest();

@@ -1,6 +1,6 @@
-// Finds the keys that the target has and the source lacks. After a second import these are the keys
-// that the source has deleted in between, but also any key that a client has written to the target.
-// Nothing tells them apart, so they are deleted only on request.
+// Finds the keys that exist in the target but not in the source. After a second import these
+// include keys deleted from the source in between, but also keys that clients wrote to the target.
+// The two cannot be distinguished, so they are deleted only on request.
 
 import { isMisfit } from './entry.ts';
 import { repeatIfIndeterminate } from './entry-writer.ts';
@@ -9,21 +9,23 @@ import type { ImportTarget } from './import-target.ts';
 import { Omissions } from './omissions.ts';
 import type { SourceContent } from './source-content.ts';
 
-/** A search that only counts stops here, so that a small import does not list a large cluster. */
+/** Limit for a search that only counts, so that a small import does not list a large cluster. */
 const COUNTED_MAX = 100_000;
 
 export interface SurplusOptions {
   readonly content: SourceContent;
   readonly plan: ImportPlan;
   readonly target: ImportTarget;
-  /** `all` counts without a limit, and `delete` also deletes. */
+  /**
+   * `some` counts up to a limit, `all` counts without a limit, and `delete` also deletes the keys.
+   */
   readonly action: 'some' | 'all' | 'delete';
   /** Called for each key, after its deletion. */
   readonly onKey: (keyspace: string, key: Buffer) => void;
 }
 
 export interface Surplus {
-  /** By keyspace. */
+  /** The surplus keys, grouped by keyspace. */
   readonly keys: Omissions;
   /** Whether the search stopped early. */
   readonly hasMore: boolean;

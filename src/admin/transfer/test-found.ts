@@ -1,4 +1,5 @@
-// Runs the readers of imports on bytes in memory, cut into pieces as a disk or a network cuts them.
+// Test helpers that run the import readers on in-memory bytes, split into chunks as a disk or
+// network would deliver them.
 
 import { AofReplay } from './aof-replay.ts';
 import type { Found } from './entry.ts';
@@ -13,7 +14,7 @@ export function piecesOf(bytes: Buffer, length: number): Buffer[] {
   return pieces;
 }
 
-/** Reads an RDB file or an append-only file. Throws as the reader does. */
+/** Reads an RDB file or an append-only file. Throws the reader's errors. */
 export function readRedisPieces(pieces: readonly Buffer[]) {
   const content = new SourceContent();
   try {

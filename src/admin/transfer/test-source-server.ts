@@ -51,7 +51,7 @@ export class TestSource {
     return `redis://127.0.0.1:${this.port}`;
   }
 
-  /** Fails on an error reply. */
+  /** Runs a command and fails the test on an error reply. */
   async run(...words: readonly Word[]): Promise<RespValue> {
     const reply = await this.connection.send(...words);
     if (reply instanceof ReplyError) assert.fail(`${words[0]}: ${reply.text}`);
@@ -84,7 +84,7 @@ export class TestSource {
   }
 }
 
-/** Lists a Redis server or a Kvorum node, and leaves database 0 selected. */
+/** Lists the keys of a Redis server or a Kvorum node, and leaves database 0 selected. */
 export async function listServer(
   connection: RespConnection,
   databases: readonly string[],
@@ -132,7 +132,7 @@ export async function startSourceCluster(
   };
   const [low, high] = [await start(0, split - 1), await start(split, 16_383)];
   const isReady = async () => {
-    // A server gives up on a handshake that takes too long, so it is asked again.
+    // CLUSTER MEET is repeated, because a server abandons a handshake that takes too long.
     await low.node.run('CLUSTER', 'MEET', '127.0.0.1', high.node.port, high.bus);
     const states = await Promise.all([low, high].map(({ node }) => node.run('CLUSTER', 'INFO')));
     return states.every((state) => String(state).includes('cluster_state:ok'));
@@ -144,7 +144,10 @@ export async function startSourceCluster(
 export const LIBRARY =
   "#!lua name=greetings\nredis.register_function('hi', function() return 7 end)";
 const EXPIRES_AT = 4_102_444_800_123;
-/** Longer than what servers keep in their compact encodings, each of which has an RDB type. */
+/**
+ * Enough members to exceed the servers' compact encodings, because each encoding has its own RDB
+ * type.
+ */
 const MANY = Array.from({ length: 600 }, (_, n) => `member-${n}-${'x'.repeat(n % 90)}`);
 const PAIRS = MANY.map((member, n) => `${n}.5 ${member}`).join(' ');
 

@@ -1,6 +1,6 @@
-// The nodes of `kvorum dev`, each a process of its own. There can be more and fewer of them while
-// they run: one that comes joins the others as on any machine, one that goes hands over its keys
-// first. If a node ends by itself, that is reported, and the others continue.
+// Runs the nodes of `kvorum dev`, each in its own process. Nodes can be added and removed at run
+// time: a new node joins as it would on another machine, and a leaving node hands over its keys
+// first. If a node exits by itself, the exit is reported and the other nodes continue.
 
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -25,12 +25,12 @@ import {
 } from './dev-layout.ts';
 import { type ChildEnd, NodeChild } from './node-child.ts';
 
-/** A node usually closes much faster; after this time it is killed. */
+/** A node that has not stopped after this time is killed. */
 const STOP_MS = 10_000;
-/** The voters have 10 seconds to decide. */
+/** Timeout for a membership change. The voters have 10 seconds to decide. */
 const CHANGE_MS = 15_000;
 const POLL_MS = 500;
-/** Pause between two questions how many nodes are wanted. */
+/** Interval between polls for the wanted number of nodes. */
 const SCALE_MS = 1_000;
 
 export interface DevOptions {
@@ -39,7 +39,7 @@ export interface DevOptions {
   readonly memory: string | undefined;
   /** Value of --config for each node, if any. */
   readonly config: string | undefined;
-  /** Value of --scale for each node, if their number follows the traffic. */
+  /** Value of --scale for each node, if autoscaling is on. */
   readonly scale: string | undefined;
   /** Values of --maxmemory and its related flags, by the name of the flag. */
   readonly sizeLimit?: Readonly<Record<string, string | undefined>>;
@@ -53,28 +53,28 @@ interface Started {
 export class DevCluster {
   readonly #layout: DevLayout;
   readonly #options: DevOptions;
-  /** By name; also nodes that have ended by themselves. */
+  /** Maps node names to their processes, including processes that have exited by themselves. */
   readonly #started = new Map<string, Started>();
   readonly #allEnded = Promise.withResolvers<void>();
   /** Until the nodes are ready, their warnings about absent members are not shown. */
   #isReady = false;
   #isStopping = false;
 
-  /** Starts the nodes that begin together. */
+  /** Starts the initial nodes. */
   constructor(layout: DevLayout, found: FoundNodes, options: DevOptions) {
     this.#layout = layout;
     this.#options = options;
     for (const node of found.nodes) this.#start(node, flagsAmong(found, node));
   }
 
-  /** Undefined for a node that joins later. */
+  /** Returns the process id of a node; undefined if the node has not been started yet. */
   pidOf(name: string): number | undefined {
     return this.#started.get(name)?.child.pid;
   }
 
   /**
-   * Calls `onReady` when the nodes are ready and there are `count` of them; if there are more, the
-   * last ones leave afterwards. Resolves with the exit code when all nodes have ended.
+   * Calls `onReady` when at least `count` nodes are ready; surplus nodes leave afterwards. Resolves
+   * with the exit code when all nodes have exited.
    */
   async run(count: number, onReady: () => void): Promise<ExitCode> {
     const unhook = this.#stopOnSignals();
@@ -100,7 +100,9 @@ export class DevCluster {
     if (this.#options.scale !== undefined) await this.#followTraffic();
   }
 
-  /** Starts and stops nodes one by one, until there are as many as the cluster wants. */
+  /**
+   * Starts and stops nodes one at a time, so that their number follows the autoscaler's decision.
+   */
   async #followTraffic(): Promise<void> {
     while (!this.#isStopping) {
       await sleep(SCALE_MS);
@@ -111,15 +113,16 @@ export class DevCluster {
           printNote(`${await this.add()} has joined: ${wanted} are wanted`);
         else if (wanted < names.length) await this.remove(names.at(-1) as string);
       } catch (error) {
-        // Another attempt follows. A node that is missing has been reported.
+        // The next iteration tries again. A missing node has already been reported.
         if (!(error instanceof KvorumError)) throw error;
       }
     }
   }
 
   /**
-   * Starts another node. Resolves with its name when it serves; its share of the keys follows.
-   * Rejects with BAD_OPTION if there are no ports for it, and with UNREACHABLE if it ends.
+   * Starts another node. Resolves with its name as soon as it serves requests; its slots migrate
+   * afterwards. Rejects with BAD_OPTION if there are no ports for the node, and with UNREACHABLE if
+   * it exits.
    */
   async add(): Promise<string> {
     let number = 1;
@@ -135,9 +138,9 @@ export class DevCluster {
   }
 
   /**
-   * Lets a node leave, then stops it and erases its data. One that has ended is given up as lost.
-   * `isConfirmed`: the user has asked for so few nodes, even if keys then lack copies. Rejects as
-   * `kvorum leave`.
+   * Lets a node leave, then stops it and erases its data. A node that has exited is declared lost.
+   * `isConfirmed` means that the user asked for this number of nodes, even if keys then have too
+   * few replicas. Rejects with the errors of `kvorum leave`.
    */
   async remove(name: string, { isConfirmed = false } = {}): Promise<void> {
     const { child, node } = this.#started.get(name) as Started;
@@ -168,12 +171,12 @@ export class DevCluster {
     printNote(`${name} has left`);
   }
 
-  /** Asks another node than the one that it is about. */
+  /** Sends a request about the node `name` to another node. */
   async #askAbout(name: string, method: 'GET' | 'DELETE', path: string): Promise<TopologyReport> {
     return (await this.#ask(method, path, name)) as TopologyReport;
   }
 
-  /** Asks a node that runs, if possible not `except`. */
+  /** Sends a request to a running node, preferably not to `except`. */
   async #ask(method: 'GET' | 'DELETE', path: string, except?: string): Promise<unknown> {
     const others = [...this.#started.values()].filter(({ node, child }) => {
       return node.name !== except && !child.hasEnded;
@@ -194,7 +197,7 @@ export class DevCluster {
     const child = new NodeChild({ name, flags, onLine });
     this.#started.set(name, { node, child });
     child.ended.then((end) => {
-      // Otherwise it was removed.
+      // A child that is missing from the map was removed on purpose.
       if (this.#started.get(name)?.child === child) this.#report(child, end);
       const children = [...this.#started.values()].map((each) => each.child);
       if (children.every((each) => each.hasEnded)) this.#allEnded.resolve();
@@ -222,7 +225,7 @@ export class DevCluster {
     const others = [...this.#started.values()].filter((each) => !each.child.hasEnded).length;
     const error = styled(['red', 'bold'], 'error', process.stderr);
     printNote(`${error} node ${child.name} ended with ${how}; ${others} go on`);
-    // Who is killed outright has said nothing about it.
+    // The log of a node that got SIGKILL says nothing about its end.
     const lines = end.signal === 'SIGKILL' ? [] : child.lastLines;
     if (lines.length > 0) printNote('  It said last:');
     for (const line of lines) printNote(`  ${line}`);
@@ -232,8 +235,8 @@ export class DevCluster {
 }
 
 /**
- * Rejects as `kvorum start` does when the settings of the nodes that begin are wrong. Resolves with
- * the id of the cluster that they would begin.
+ * Validates the settings of the initial nodes, and rejects as `kvorum start` would. Resolves with
+ * the id of the cluster that these nodes would create.
  */
 export async function checkSettings(found: FoundNodes, options: DevOptions): Promise<ClusterId> {
   const [node] = found.nodes as readonly [DevNode];
@@ -243,7 +246,9 @@ export async function checkSettings(found: FoundNodes, options: DevOptions): Pro
   return (await readNodeConfig(flags, {})).topology.clusterId;
 }
 
-/** The arguments of `kvorum start`; `membership` are those that tell the node its cluster. */
+/**
+ * Returns the arguments of `kvorum start`. `membership` holds the flags that identify the cluster.
+ */
 function startFlags(
   { name, directory }: DevNode,
   membership: readonly string[],
@@ -268,7 +273,7 @@ function asShellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** Flags of a node that knows its cluster from its directory, or from the others. */
+/** Returns the flags of a node that learns the topology from its directory or from other nodes. */
 function joinFlags(node: DevNode, nodes: readonly DevNode[]): string[] {
   const { clientAddress, dataCenter, httpAddress, peerAddress } = node;
   const others = nodes.filter(({ name }) => name !== node.name).map((each) => each.httpAddress);

@@ -61,7 +61,7 @@ test('a last node whose directory was deleted stays in the list', async (t) => {
   deepEqual(found, { nodes, haveTopology: false });
 });
 
-test('the latest topology names the nodes, and gets their ports', async (t) => {
+test('the latest topology lists the nodes, and their ports are updated in it', async (t) => {
   const { data, layoutFrom } = await scratch(t);
   const before = layoutFrom('7001')(4).nodes;
   makeDirectories(data, before);

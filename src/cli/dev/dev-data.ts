@@ -1,11 +1,12 @@
-// What an earlier `kvorum dev` left: the nodes of its cluster, which go on in the next one.
+// Finds the nodes of an earlier `kvorum dev` in the data directory, so that the same cluster starts
+// again.
 //
-//   no node has joined or left since   its nodes are those that have directories
-//   otherwise                          the latest topology in any directory names them
+//   no node has joined or left   the cluster consists of the nodes that have directories
+//   otherwise                    the latest topology in any directory lists the nodes
 //
-// The ports may be others than last time. A node that moves tells its cluster, but here all nodes
-// move at once and would not find each other. So their addresses are replaced in the directories
-// before they start.
+// The ports may differ from the previous run. A node with a new address normally notifies its
+// cluster, but here all addresses change at once and the nodes would not find each other. So the
+// addresses are replaced in the directories before the nodes start.
 
 import { existsSync } from 'node:fs';
 import { hasCode } from '../../base/errors.ts';
@@ -17,7 +18,7 @@ import { type AgreedTopology, type ClusterMember, isPresent } from '../../topolo
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
 import { type DevLayout, type DevNode, NODES_MAX, numberOfNode, numbersIn } from './dev-layout.ts';
 
-/** The data center of nodes for which none is given. */
+/** The data center of a node without --dc. */
 const USUAL_PLACE = 'dc1';
 
 export interface FoundNodes {
@@ -27,8 +28,8 @@ export interface FoundNodes {
 }
 
 /**
- * The nodes that have data. Rejects with DIRECTORY_LOCKED if one of them runs, and with the errors
- * of a damaged directory. `layoutFor` makes the layout for another number of nodes.
+ * Finds the nodes that have data. Rejects with DIRECTORY_LOCKED if a node is running, and with the
+ * errors of a corrupt directory. `layoutFor` returns the layout for a given number of nodes.
  */
 export async function foundNodes(
   directory: string,
@@ -67,7 +68,7 @@ export async function withDeletedNodes(
       const { nodes } = layoutFor(count);
       if ((await clusterIdOf(nodes)) === identity.clusterId) return { ...found, nodes };
     } catch (error) {
-      // The ports or the settings do not suit so many nodes.
+      // The ports or the settings do not allow this number of nodes.
       if (!hasCode(error, 'BAD_OPTION')) throw error;
     }
   }
@@ -75,8 +76,8 @@ export async function withDeletedNodes(
 }
 
 /**
- * Nodes that know each other by their list must have the one with which they began. Rejects with
- * BAD_OPTION before any of them starts.
+ * Checks that the directories belong to the cluster with this id, which follows from the member
+ * list. Rejects with BAD_OPTION before any node starts.
  */
 export async function refuseOthers(nodes: readonly DevNode[], clusterId: ClusterId): Promise<void> {
   for (const { directory } of nodes) {
@@ -96,7 +97,7 @@ async function topologyIn(directory: string): Promise<AgreedTopology | undefined
   return identity?.topology && decodeTopology(identity.topology);
 }
 
-/** Replaces the addresses of all members in the directory of one. */
+/** Replaces the addresses of all members in the topology that one directory stores. */
 async function moveTo(placeOf: DevLayout['placeOf'], directory: string): Promise<void> {
   const disk = await openNodeDisk(directory);
   const lock = await disk.lock();

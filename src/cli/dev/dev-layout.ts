@@ -2,7 +2,7 @@
 //
 //   node i:  Redis protocol on port + i - 1, HTTP on http + i - 1, peers on peer + i - 1, DIR/n<i>
 //
-// Ports in use are found before anything starts.
+// Ports that are in use are detected before any node starts.
 
 import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -16,7 +16,10 @@ import { PRIVATE_DIRECTORY_MODE } from '../../host/node-disk.ts';
 export interface DevLayout {
   readonly directory: string;
   readonly nodes: readonly DevNode[];
-  /** The place of n<number>, also of one that comes later. Throws BAD_OPTION beyond the ports. */
+  /**
+   * Returns the ports and directory of node n<number>, which may be added later. Throws BAD_OPTION
+   * if the port ranges would overlap.
+   */
   placeOf(number: number): DevNode;
 }
 
@@ -42,11 +45,11 @@ export interface DevLayoutOptions {
   readonly http?: string;
   readonly peer?: string;
   readonly data: string;
-  /** Names of data centers, separated by commas. The first nodes are in the first of them. */
+  /** Names of data centers, separated by commas. Nodes are assigned to them in this order. */
   readonly dcs?: string;
 }
 
-/** The layout for the flags of `kvorum dev`; throws BAD_OPTION. */
+/** Computes the layout from the flags of `kvorum dev`. Throws BAD_OPTION. */
 export function devLayout(options: DevLayoutOptions): DevLayout {
   const { data: directory, dcs } = options;
   const count = integerBetween(options.nodes, '--nodes', 1, NODES_MAX);
@@ -114,7 +117,10 @@ export async function checkPorts(nodes: readonly DevNode[]): Promise<void> {
   throw new KvorumError('PORT_IN_USE', message, fix);
 }
 
-/** Creates the directories of all nodes at once, because they say how many nodes there are. */
+/**
+ * Creates the directories of all nodes at once, because a later run counts them to find the number
+ * of nodes.
+ */
 export function makeDirectories(directory: string, nodes: readonly DevNode[]): void {
   try {
     for (const node of nodes) {
@@ -126,7 +132,7 @@ export function makeDirectories(directory: string, nodes: readonly DevNode[]): v
   }
 }
 
-/** Removes the data of all nodes but those named, and no other files in the directory. */
+/** Removes the directories of all nodes except `kept`. Other files are left alone. */
 export function eraseOthers(directory: string, kept: readonly string[] = []): void {
   for (const number of numbersIn(directory)) {
     const name = `n${number}`;
@@ -134,7 +140,7 @@ export function eraseOthers(directory: string, kept: readonly string[] = []): vo
   }
 }
 
-/** The numbers of the nodes that have a directory, in their order. */
+/** Returns the numbers of the nodes that have a directory, in ascending order. */
 export function numbersIn(directory: string): number[] {
   try {
     const names = readdirSync(directory).filter((name) => /^n[1-9]\d*$/.test(name));
@@ -166,7 +172,7 @@ export function isPortFree(port: number, host = '127.0.0.1'): Promise<boolean> {
   });
 }
 
-/** The first of `ports` that is in use; undefined if all are free. */
+/** Returns the first of `ports` that is in use, or undefined if all are free. */
 export async function firstTakenPort(ports: readonly number[]): Promise<number | undefined> {
   const verdicts = await Promise.all(ports.map((port) => isPortFree(port)));
   return ports.find((_, index) => !verdicts[index]);

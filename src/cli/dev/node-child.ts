@@ -1,16 +1,17 @@
-// A node as a child process of `kvorum dev`: a `kvorum start` with its log and its end.
+// Runs a node as a `kvorum start` child process of `kvorum dev`, and captures its log and exit
+// status.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 
-/** Lines of output that are kept to show why a node ended. */
+/** Number of output lines kept to show why a node exited. */
 const LAST_LINES = 15;
 
 interface NodeChildOptions {
   readonly name: string;
   /** Arguments after `kvorum start`. */
   readonly flags: readonly string[];
-  /** Receives every line of its log unchanged. */
+  /** Receives every log line of the node unchanged. */
   readonly onLine: (line: string) => void;
 }
 
@@ -20,8 +21,8 @@ export interface ChildEnd {
 }
 
 /**
- * A `kvorum start` as a child process. It has its own process group, so that Ctrl-C reaches it only
- * once, through its parent. Its IPC channel closes when the parent ends, in whatever way.
+ * A `kvorum start` child process. It has its own process group, so that Ctrl-C reaches it only
+ * once, through its parent. Its IPC channel closes however the parent exits.
  */
 export class NodeChild {
   readonly name: string;
@@ -59,7 +60,7 @@ export class NodeChild {
     });
   }
 
-  /** Undefined if it could not be started. */
+  /** The process id, or undefined if the process could not be started. */
   get pid(): number | undefined {
     return this.#process.pid;
   }
@@ -70,7 +71,8 @@ export class NodeChild {
 }
 
 /**
- * The environment without settings of Kvorum: they are meant for one node, not for each of several.
+ * Returns the environment without KVORUM_ variables, because they are meant for a single node, not
+ * for each of several.
  */
 function environmentWithoutSettings(): NodeJS.ProcessEnv {
   const entries = Object.entries(process.env).filter(([name]) => !name.startsWith('KVORUM_'));

@@ -9,7 +9,7 @@ import type { Addresses, AgreedTopology, ClusterMember } from '../../topology/to
 import type { ClusterMap } from '../cluster-map.ts';
 import type { Steward } from './controller.ts';
 
-/** Pause between two attempts. Nodes that start together have heard each other by then. */
+/** Delay between attempts. Nodes that start together have contacted each other within this time. */
 const REST_MS = 2_000;
 
 interface RelocationParts {
@@ -17,7 +17,7 @@ interface RelocationParts {
   readonly clock: Clock;
   readonly log: Log;
   readonly steward: Steward;
-  /** Where this node is. */
+  /** The current addresses of this node. */
   readonly addresses: Addresses;
 }
 
@@ -50,7 +50,8 @@ export class Relocation {
 
   async #tell(): Promise<void> {
     const { addresses, log, map, steward } = this.#parts;
-    // It joins nothing: who has left stays away until it is asked for.
+    // Only update the addresses, never rejoin: a member that has left stays out until it is added
+    // again.
     const withAddresses = (latest: AgreedTopology) => {
       return changed(latest, map.nodeId(map.self), addresses);
     };

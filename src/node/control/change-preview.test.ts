@@ -43,7 +43,7 @@ function refusalOf(attempt: () => unknown): string {
   }
 }
 
-test('a change is refused without a plan if and only if its plan would be', () => {
+test('the quick check rejects a change exactly when planning it would fail', () => {
   const seen = new Set<string>();
   for (const keyspace of KEYSPACES) {
     const keyspaces = [keyspace];

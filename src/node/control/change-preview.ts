@@ -1,4 +1,4 @@
-// What a change of the members would lead to, found out without any change.
+// Computes the effect of a membership change without making it.
 
 import { type Address, asNodeId } from '../../base/ids.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -11,18 +11,23 @@ import {
   PlacedTopology,
 } from '../../topology/topology.ts';
 
-/** What an operator thinks of: a node that joins, one that leaves, or other capacities by name. */
+/**
+ * A change that an operator is considering: adding a node, removing one, or new capacities by name.
+ */
 export interface ChangeIdea {
   readonly add?: Pick<ClusterMember, 'name' | 'host' | 'rack' | 'dataCenter'>;
   readonly remove?: string;
   readonly capacity?: Readonly<Record<string, number>>;
 }
 
-/** A node that has not joined yet has neither an id nor addresses. Plans depend on neither. */
+/** Placeholders for a node that has not joined yet. Plans depend on neither ids nor addresses. */
 const NEWCOMER_ID = asNodeId('0'.repeat(40));
 const NOWHERE = 'nowhere:1' as Address;
 
-/** The topology with these changes, before any slot moves. Throws as joined() and changed(). */
+/**
+ * Returns the topology with these changes, before any slot moves. Throws like joined() and
+ * changed().
+ */
 export function withIdea(
   topology: AgreedTopology,
   { add, remove, capacity = {} }: ChangeIdea,
@@ -47,8 +52,8 @@ export function withIdea(
 }
 
 /**
- * The topology with the plan that follows from it, once the slots that move have arrived. Takes up
- * to a second of processor time. Throws PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
+ * Returns the topology with the plan that would follow once the current migration has finished.
+ * Takes up to a second of CPU time. Throws PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
  */
 export function withNextPlan(
   topology: AgreedTopology,
@@ -61,8 +66,8 @@ export function withNextPlan(
 }
 
 /**
- * Throws what withNextPlan() would, without the time that a plan takes: whether members can serve
- * the keyspaces does not depend on which slots each of them owns.
+ * Throws the errors of withNextPlan() without the cost of planning. This works because whether the
+ * members can serve the keyspaces does not depend on which slots each owns.
  */
 export function refuseImpossible(topology: AgreedTopology, keyspaces: readonly Keyspace[]): void {
   const { members, placement } = topology;

@@ -1,5 +1,5 @@
-// The parts of a node that change the topology: the proposer, the steward, and everything that asks
-// the steward for a change. No client request passes through them.
+// The components of a node that change the topology: the proposer, the controller, and everything
+// that requests changes from the controller. No client request passes through them.
 
 import type { Acceptor } from '../../consensus/acceptor.ts';
 import { Proposer } from '../../consensus/proposer.ts';
@@ -30,7 +30,10 @@ export interface ControlPlaneDependencies {
   askWithin(budgetMs: number): Ask;
 }
 
-/** Longer than most load peaks, because moving slots away and back costs more than it saves. */
+/**
+ * Default delay before hot-node rebalancing. It outlasts most load peaks, because moving slots away
+ * and back costs more than it saves.
+ */
 const RELIEVE_AFTER_MS = 10 * 60_000;
 
 export class ControlPlane {
@@ -39,7 +42,7 @@ export class ControlPlane {
   readonly members: MemberChanges;
   readonly #map: ClusterMap;
   readonly #moves: MoveProgress;
-  /** Undefined without autoscaling. */
+  /** The autoscaler; undefined without autoscaling. */
   readonly #scaler: Scaler | undefined;
   readonly #heat: HeatWatch | undefined;
   readonly #relocation: Relocation | undefined;
@@ -72,7 +75,7 @@ export class ControlPlane {
     this.#scaler = scaling && new Scaler({ map, clock, log, steward, options: scaling });
   }
 
-  /** The present and the wanted number of nodes. */
+  /** The current and the target number of nodes. */
   get scale(): ScaleReport {
     return this.#scaler?.report ?? scaleOf(this.#map);
   }
@@ -84,7 +87,7 @@ export class ControlPlane {
     this.#scaler?.start();
   }
 
-  /** Must be called after the cluster map has taken a new topology. */
+  /** Must be called after the cluster map has switched to a new topology. */
   followTopology(): void {
     this.#moves.follow();
     this.steward.follow();

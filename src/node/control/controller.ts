@@ -1,10 +1,10 @@
-// Brings the cluster from one topology to the next. The steward is the first voter that seems
-// alive. Two nodes that both take themselves for it are slow, never wrong: the voters decide each
-// epoch once.
+// The controller moves the cluster from one topology to the next. It is the first voter that seems
+// alive. Two nodes that both consider themselves the controller are slow but never wrong, because
+// the voters decide each epoch only once.
 //
-// In every round it asks all nodes how far they are. When those with slots have taken the present
-// topology, it proposes the next step of the slots that move; when all slots rest and a member has
-// too many or too few of them, it makes a plan.
+// In every round the controller polls the progress of all nodes. When all nodes with slots have
+// adopted the current topology, it proposes the next step of the slot migration. When no slot is
+// migrating and a member has too many or too few slots, it makes a plan.
 //
 // Every voter also finishes a decision whose proposer has crashed or given up. Otherwise it would
 // take effect with the next change, perhaps months later, and name voters that are long gone.
@@ -41,13 +41,15 @@ import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts
 import type { ClusterMap } from '../cluster-map.ts';
 import type { TopologyFollower } from './topology-follower.ts';
 
-/** Pause between two rounds. */
+/** Interval between two rounds. */
 const ROUND_MS = 500;
-/** Slots move on without a member that is down for so long. Most restarts take less. */
+/** A migration proceeds without a member that has been down this long. Most restarts take less. */
 const AWAY_MS = 10_000;
-/** No heartbeat takes as long, through whichever members it comes. */
+/** A member counts as silent after this long. No heartbeat takes as long, however it is relayed. */
 const SILENT_MS = 6_000;
-/** After this time some member must still hear it. */
+/**
+ * If a member has not been found silent within this time, some other member must still reach it.
+ */
 const HEARD_MS = 10_000;
 /** Time limit for deciding one topology. */
 const DECIDE_MS = 10_000;
@@ -58,15 +60,15 @@ export interface StewardParts {
   readonly log: Log;
   readonly follower: TopologyFollower;
   readonly decrees: Decrees;
-  /** What this node has promised and accepted as a voter. */
+  /** Returns what this node has promised and accepted as a voter. */
   readonly vote: () => Promise<Vote | undefined>;
-  /** Average size of a slot on this node; undefined if it has none. */
+  /** Returns the average size of a slot on this node; undefined if it has no slots. */
   readonly slotBytes: () => number | undefined;
   /** Sends a request to any member, including this node. */
   readonly ask: (member: MemberIndex, request: TopologyRequest) => Promise<Answer>;
 }
 
-/** What decides: see consensus/proposer.ts. */
+/** The consensus interface that decides topologies: see consensus/proposer.ts. */
 export interface Decrees {
   decide(proposal: Proposal, limitMs: number): Promise<Decision>;
   birthsOf(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>>;
@@ -77,11 +79,13 @@ export class Steward {
   readonly #parts: StewardParts;
   #timer: Timer | undefined;
   #isClosed = false;
-  /** Monotonic time since which this node finds members down. */
+  /** Maps each member that is down to the monotonic time at which this node first noticed. */
   readonly #downSinceMs = new Map<MemberIndex, number>();
-  /** By which topologies name this node as a voter; undefined until it was read. */
+  /**
+   * The acceptor disk id by which topologies name this node as a voter; undefined until it is read.
+   */
   #birth: number | undefined;
-  /** Monotonic time of the next look at the vote of this node. */
+  /** Monotonic time of the next check for an accepted but undecided vote of this node. */
   #voteDueMs: number;
 
   constructor(parts: StewardParts) {
@@ -89,7 +93,7 @@ export class Steward {
     this.#voteDueMs = parts.clock.monotonicMs() + DECIDE_MS;
   }
 
-  /** Call this regularly. */
+  /** Finishes abandoned decisions when a check is due. Call it regularly. */
   tick(nowMs: number): void {
     if (nowMs < this.#voteDueMs || this.#isClosed) return;
     const { clock, log } = this.#parts;
@@ -112,7 +116,9 @@ export class Steward {
     if (alive.length >= quorumOf(voters)) await this.#propose(next, DECIDE_MS);
   }
 
-  /** Call this at the start, and whenever the topology has changed. */
+  /**
+   * Schedules a round if there is work. Call it at startup and whenever the topology has changed.
+   */
   follow(): void {
     this.#timer?.cancel();
     if (hasWork(this.#parts.map.topology) || this.#lacksVote()) this.#later();
@@ -128,9 +134,10 @@ export class Steward {
   }
 
   /**
-   * Has the cluster decide what `change` makes of its topology, whoever changes it meanwhile.
-   * Resolves with the decision: the topology in which the change stands, or why there is none. If
-   * `change` returns the topology itself, there is nothing to decide. Rejects with what it throws.
+   * Applies `change` to the topology through consensus, retrying on concurrent changes. Resolves
+   * with the topology that contains the change, or the reason why there is none. If `change`
+   * returns the same topology, there is nothing to decide. Rejects with any error that `change`
+   * throws.
    */
   async change(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
     const { clock, map } = this.#parts;
@@ -142,7 +149,8 @@ export class Steward {
         return { kind: 'decided', topology, isOurs: true };
       }
       if (map.topology !== topology) continue;
-      // If a member does not answer, only another epoch proves that this was the latest.
+      // If a member does not respond, only deciding a new epoch proves that this topology was the
+      // latest.
       const next = wanted === topology ? renewed(topology) : wanted;
       const decision = await this.#propose(next, endMs - clock.monotonicMs());
       if (decision.kind !== 'decided' || decision.isOurs) return decision;
@@ -151,20 +159,20 @@ export class Steward {
   }
 
   /**
-   * Gives the cluster a topology that its voters have not decided, because most of them are lost.
-   * It names new ones, of the members that answer. Only an operator can know that the others never
-   * come back: if they do, there are two clusters.
+   * Installs a topology that the voters have not decided, because a majority of them is lost. It
+   * appoints new voters from the members that respond. Only an operator can know that the others
+   * will never return: if they do, there are two clusters.
    */
   async recover(change: (topology: AgreedTopology) => AgreedTopology): Promise<void> {
     const { decrees, follower, map } = this.#parts;
-    await this.#states(); // whoever has a later topology tells it
+    await this.#states(); // fetches any later topology
     const births = await decrees.birthsOf(map.present.filter((member) => map.isAlive(member)));
     const next = withLastOfLost(change(map.topology), map.beyondIncarnation);
     follower.take(encodeTopology(withVoters({ ...next, voters: [] }, births)));
     await Promise.all([this.#states(), follower.remembers(next.epoch)]);
   }
 
-  /** Those of the voters that say that they have lost their votes, with their disks. */
+  /** Returns the voters that report that they have lost their votes along with their disks. */
   async withoutVote(voters: readonly Voter[]): Promise<Voter[]> {
     const { decrees, map } = this.#parts;
     const alive = voters.map(({ member }) => member).filter((member) => map.isAlive(member));
@@ -175,8 +183,8 @@ export class Steward {
   }
 
   /**
-   * Whether no member hears of this one. It may be alive although this node does not reach it, or
-   * has not heard of it yet because it has just started.
+   * Whether no member receives anything from `member`. It may be alive although this node cannot
+   * reach it, or although this node has just started and received nothing from it yet.
    */
   async isSilent(member: MemberIndex): Promise<boolean> {
     const { clock, map } = this.#parts;
@@ -203,21 +211,24 @@ export class Steward {
     if (map.epoch === epoch) this.follow();
   }
 
-  /** Whether the topology names this node as a voter, but as one with another directory. */
+  /** Whether the topology names this node as a voter, but with a different acceptor disk id. */
   #lacksVote(): boolean {
     const { self, topology } = this.#parts.map;
     const own = topology.voters.find(({ member }) => member === self);
     return own !== undefined && own.birth !== UNKNOWN_BIRTH && own.birth !== this.#birth;
   }
 
-  /** After the loss of its disk a voter has no vote, until another topology names it anew. */
+  /**
+   * Restores this node's vote. After losing its disk, a voter has none until a new topology names
+   * it again.
+   */
   async #renewVote(): Promise<void> {
     const { decrees, map } = this.#parts;
     this.#birth ??= (await decrees.birthsOf([map.self])).get(map.self);
     if (this.#birth !== undefined && this.#lacksVote()) await this.change(renewed);
   }
 
-  /** Whether members or slots are on their way. */
+  /** Whether a membership change or a slot migration is in progress. */
   get hasWork(): boolean {
     return hasWork(this.#parts.map.topology);
   }
@@ -247,8 +258,9 @@ export class Steward {
   }
 
   /**
-   * The members that are to be away in the next topology; undefined if they are so already, and all
-   * others have taken the present one. `unknown` while it waits for one of them.
+   * Returns the members to mark as away in the next topology. Returns undefined if they already are
+   * and all others have adopted the current topology, and `unknown` while it is waiting for a
+   * member.
    */
   #away(
     states: ReadonlyMap<MemberIndex, TopologyReply>,
@@ -279,8 +291,8 @@ export class Steward {
   }
 
   /**
-   * Whether most voters answer, and know no later topology. A change that is being decided may be
-   * missing.
+   * Whether a majority of the voters responds and knows no later topology. A change that is still
+   * being decided may be missed.
    */
   async isInTouch(): Promise<boolean> {
     const { map } = this.#parts;
@@ -290,7 +302,7 @@ export class Steward {
     return map.topology === topology && 2 * answering.length > topology.voters.length;
   }
 
-  /** Whether no member knows a later topology. False unless all of them answer. */
+  /** Whether no member knows a later topology. False unless all members respond. */
   async #isLatest(topology: PlacedTopology): Promise<boolean> {
     const { map } = this.#parts;
     if (!map.present.every((member) => map.isAlive(member))) return false;
@@ -299,9 +311,9 @@ export class Steward {
   }
 
   /**
-   * Asks all members how far they are, and brings them the present topology. That keeps a node busy
-   * for some milliseconds, so they get it one after the other, and requests find the others free.
-   * The newest members are the first: they take over slots.
+   * Polls the progress of all members and sends them the current topology. Adopting it keeps a node
+   * busy for a few milliseconds, so nodes get it one at a time and requests find the others free.
+   * The newest members come first, because they take over slots.
    */
   async #states(): Promise<ReadonlyMap<MemberIndex, TopologyReply>> {
     const { ask, follower, map } = this.#parts;
@@ -364,15 +376,16 @@ export class Steward {
     if (decision.kind !== 'decided') return decision;
     const decided = decodeTopology(decision.value);
     follower.take(decision.value);
-    // Whoever hears that it is decided may rely on that, also after a power failure of all nodes.
+    // Make the decision durable before reporting it, so that it survives a power failure of all
+    // nodes.
     await Promise.all([this.#states(), follower.remembers(decision.epoch)]);
     return { kind: 'decided', topology: decided, isOurs: decision.value.equals(value) };
   }
 
   /**
-   * The births of the members that answer. Waits for all voters whose births are unknown: they must
-   * agree in any case, and without them the next topology could name a single voter, whose disk
-   * would then be the last that can decide anything.
+   * Returns the acceptor disk ids of the members that respond. Waits for all voters whose ids are
+   * unknown, because they must agree in any case, and without them the next topology could name a
+   * single voter, whose disk would then be the only one that can decide anything.
    */
   async #births(
     voters: readonly Voter[],
@@ -392,8 +405,9 @@ export class Steward {
 }
 
 /**
- * The voters that decide `next`. Those of the first epoch must all agree (see Proposer), but one
- * that is declared lost never will. Any two groups that remain have a member in common.
+ * Returns the voters that decide `next`. The voters of the first epoch must all agree (see
+ * Proposer), but a voter that is declared lost never will. Any two groups that remain have a member
+ * in common.
  */
 export function decidersOf({ voters }: AgreedTopology, next: AgreedTopology): readonly Voter[] {
   const left = voters.filter(({ member, birth }) => {
@@ -406,7 +420,7 @@ function isLostIn({ members }: AgreedTopology, member: MemberIndex): boolean {
   return members[member]?.membership === 'lost';
 }
 
-/** Whether the members and their slots are not yet as they should be. */
+/** Whether a member is leaving, or slots are migrating or unbalanced. */
 function hasWork(topology: AgreedTopology): boolean {
   const isLeaving = topology.members.some(({ membership }) => membership === 'leaving');
   return isLeaving || topology.placement.moving !== undefined || !isBalanced(topology);
@@ -416,7 +430,10 @@ export type Outcome =
   | {
       readonly kind: 'decided';
       readonly topology: AgreedTopology;
-      /** Whether it is what was proposed, and not what another node proposed at the same time. */
+      /**
+       * Whether the decided topology is our proposal, and not a concurrent proposal of another
+       * node.
+       */
       readonly isOurs: boolean;
     }
   | Exclude<Decision, { readonly kind: 'decided' }>;

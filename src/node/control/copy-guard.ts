@@ -1,12 +1,12 @@
-// Refuses changes of the members that give up copies of keys, unless the request confirms them.
-// Every change passes here while it is proposed, whoever asks for it, and is checked against the
-// latest topology: two requests that are harmless alone cannot add up unnoticed.
+// Rejects membership changes that would discard replicas of keys, unless the request confirms them.
+// Every change passes through here while it is proposed, whoever requests it, and is checked
+// against the latest topology, so two requests that are harmless alone cannot add up unnoticed.
 
 import { KvorumError } from '../../base/errors.ts';
 import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
 import type { AgreedTopology, ClusterMember, PlacedTopology } from '../../topology/topology.ts';
 
-/** Throws CONFIRMATION_REQUIRED if the change to `after` gives up copies. */
+/** Throws CONFIRMATION_REQUIRED if the change to `after` discards replicas. */
 export function refuseCopyLoss(before: PlacedTopology, after: AgreedTopology): void {
   const losses = describeCopyLoss(before, after);
   if (losses.length === 0) return;
@@ -16,7 +16,7 @@ export function refuseCopyLoss(before: PlacedTopology, after: AgreedTopology): v
   throw new KvorumError('CONFIRMATION_REQUIRED', losses.join('; '), fix);
 }
 
-/** The consequences for the copies of keys, one clause each. Empty if no copies are given up. */
+/** Describes the replicas that a change discards, one clause per loss. Empty if there are none. */
 export function describeCopyLoss(before: PlacedTopology, after: AgreedTopology): string[] {
   const keyspaces = before.configured.filter((keyspace) => !isPlainDatabase(keyspace));
   const losses = keyspaces.flatMap((keyspace) => {
@@ -34,15 +34,17 @@ function findFewerCopies(
   before: PlacedTopology,
   after: AgreedTopology,
 ): string | undefined {
-  // Copies that are counted by data center cannot be given up: no placement would exist.
+  // Replicas that are counted per data center cannot be discarded, because no placement would
+  // exist.
   if (copies !== undefined) return undefined;
   const left = countStayingHosts(after);
-  // Copies that a joining node has not received yet, or that were given up earlier, do not count.
+  // Replicas that a joining node has not received yet, or that were discarded earlier, do not
+  // count.
   if (left >= Math.min(before.keyspace(number).n, countStayingHosts(before))) return undefined;
   return `would keep ${left} of ${n} copies${RISKS[left] ?? ''}`;
 }
 
-/** By the number of copies that are left. */
+/** Maps the number of remaining replicas to a description of the risk. */
 const RISKS: Readonly<Record<number, string>> = {
   1: ', so one failed disk would lose them',
   2: ', so a majority would need both and no node could fail',
@@ -62,7 +64,10 @@ function findLastCopy(
   return size === 0 ? undefined : `in ${size} slots would lose all their copies`;
 }
 
-/** Two copies of a key never share a host. */
+/**
+ * Counts the hosts of the staying members. Hosts matter because two replicas of a key never share
+ * one.
+ */
 function countStayingHosts({ members }: AgreedTopology): number {
   const staying = members.filter(({ membership = 'in' }) => membership === 'in');
   return new Set(staying.map(({ host }) => host)).size;

@@ -1,5 +1,6 @@
-// Lets this node have fewer slots while some of its keys are hot (topology/relief.ts). It compares
-// how busy it is with what gossip says of the others, and asks the cluster to decide the rest.
+// Hot-node rebalancing: reduces this node's share of the slots while some of its keys are hot
+// (topology/relief.ts). It compares the node's utilization with that of the others, as reported by
+// gossip, and proposes the change to the cluster.
 
 import { messageOf } from '../../base/errors.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
@@ -19,13 +20,13 @@ interface HeatParts {
   readonly log: Log;
   readonly steward: Steward;
   readonly traffic: SlotTraffic;
-  /** For how long the node must be hot. */
+  /** How long the node must be hot before it sheds slots. */
   readonly afterMs: number;
 }
 
-/** Looks at the load so often in `afterMs`. */
+/** Number of load checks within `afterMs`. */
 const LOOKS = 60;
-/** A slot with this share of the requests of a node is hot: fair is one in thousands. */
+/** A slot is hot if it gets this share of a node's requests. A fair share is one in thousands. */
 const HOT_SHARE = 0.05;
 
 export class HeatWatch {
@@ -65,7 +66,8 @@ export class HeatWatch {
     const { afterMs, clock, log, map, steward, traffic } = this.#parts;
     const { id, relief: known } = map.topology.members[map.self] ?? {};
     const { present, self } = map;
-    // Clients of another data center ask there, so nodes here are no measure for it.
+    // Compare only within this data center, because clients of other data centers use their own
+    // nodes.
     const near = present.filter((member) => map.dataCenterOf(member) === map.dataCenterOf(self));
     if (id === undefined || near.length < 2) return;
     const loadOf = (member: MemberIndex) => map.gossip.heartbeat(member).load;
@@ -97,7 +99,10 @@ export class HeatWatch {
     });
   }
 
-  /** Its own slots are those for which cluster clients ask this node. */
+  /**
+   * Returns this node's share of requests and of slots, counting the slots that clients route to
+   * it.
+   */
   #ownShares(): Pick<Heat, 'ownRequests' | 'ownSlots'> {
     const { map, traffic } = this.#parts;
     const keyspace = map.topology.keyspaces[0] as Keyspace;

@@ -7,7 +7,7 @@ const member = (name: string, state: 'in' | 'leaving' | 'gone' | 'lost' = 'in') 
   state,
 });
 
-test('machines are to come before their nodes are members, and stop after those have left', () => {
+test('machines start before their nodes join, and stop after their nodes have left', () => {
   const three = [member('n1'), member('n2'), member('n3')];
   const present = ['n1', 'n2', 'n3'];
   deepEqual(machineTarget(three, 3), { nodes: 3, present, gone: [], lost: [] });
@@ -28,7 +28,7 @@ test('machines are to come before their nodes are members, and stop after those 
   });
 });
 
-test('a machine that starts again is not stopped for its earlier life', () => {
+test('a restarted machine is not stopped because of its earlier membership', () => {
   const left = [member('n1'), member('n2', 'gone')];
   deepEqual(machineTarget(left, 2), { nodes: 2, present: ['n1'], gone: [], lost: [] });
   const back = [...left, member('n2')];

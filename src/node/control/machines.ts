@@ -3,45 +3,46 @@
 // steward says so here at every tick.
 //
 //   more nodes   machines start, and their nodes join
-//   fewer        a member leaves in order, and only then its machine may stop
+//   fewer        a member leaves gracefully, and only then may its machine stop
 
 import type { ScaleRules } from '../../topology/scaling.ts';
 
 export { USUAL_SCALE_TIMES } from '../../topology/scaling.ts';
 
-/** The configuration of a cluster that follows its traffic. */
+/** The autoscaling configuration of a cluster. */
 export interface ScalingOptions {
   readonly rules: ScaleRules;
-  /** Without them the cluster only says how many nodes it wants. */
+  /** The machine provider. Without one, the cluster only reports its target number of nodes. */
   readonly machines?: Machines | undefined;
 }
 
 export interface Machines {
   /**
-   * The one of these members, in the order in which they came, that must leave before there can be
-   * a machine less. Undefined if none can be stopped.
+   * Returns the member that must leave before a machine can be removed, or undefined if none can be
+   * stopped. `members` are in the order in which they joined.
    */
   leaverAmong(members: readonly string[]): string | undefined;
   /**
-   * Sees to it that there are these machines. Returns at once; the steward calls it at every tick.
-   * Every other node passes undefined, which ends what it has begun as the steward. Nothing is
-   * ordered unless `isLatest` says that the target is what the cluster wants: a node that was cut
-   * off takes itself for the steward too, and would stop machines of members that it never met.
+   * Reconciles the machines with `target` and returns immediately. The controller calls it at every
+   * tick. Every other node passes undefined, which cancels what it began while it was the
+   * controller. No action is taken unless `isLatest` confirms that the target is current, because a
+   * partitioned node also considers itself the controller and would stop the machines of members
+   * that it does not know.
    */
   want(target: MachineTarget | undefined, isLatest: () => Promise<boolean>): void;
-  /** Why the last attempt failed; undefined if it did not. */
+  /** Why the last attempt failed; undefined if it succeeded. */
   readonly problem: string | undefined;
-  /** Ends what is under way. */
+  /** Cancels in-flight operations. */
   close(): Promise<void>;
 }
 
 export interface MachineTarget {
   readonly nodes: number;
-  /** Names of the members that there are: their machines must go on. */
+  /** Names of the current members, whose machines must keep running. */
   readonly present: readonly string[];
-  /** Names of former members whose machines may stop. Empty while machines are to come. */
+  /** Names of former members whose machines may stop. Empty while machines are being added. */
   readonly gone: readonly string[];
-  /** Those of them that were declared lost: no node may join under such a name. */
+  /** Names of former members that were declared lost. No node may join under such a name. */
   readonly lost?: readonly string[];
 }
 
@@ -50,7 +51,10 @@ interface MemberOfTopology {
   readonly state: 'in' | 'leaving' | 'gone' | 'lost';
 }
 
-/** A name may come again: a machine that starts must not be stopped for its earlier life. */
+/**
+ * Computes the target for the provider. A name can be reused, so a starting machine must not be
+ * stopped because of an earlier member with its name.
+ */
 export function machineTarget(members: readonly MemberOfTopology[], wanted: number): MachineTarget {
   const isPresent = ({ state }: MemberOfTopology) => state === 'in' || state === 'leaving';
   const present = members.filter(isPresent).map(({ name }) => name);

@@ -1,9 +1,10 @@
-// Who belongs to the cluster, for the servers of a node: the topology in words, and the changes
-// that operators and joining nodes ask for.
+// The membership API for the servers of a node: a readable report of the topology, and the changes
+// that operators and joining nodes request.
 //
-// Every node takes these requests, because any node may propose a topology (see Steward.change).
-// What is impossible is refused before it is proposed: a decided topology must suit every node.
-// What gives up copies of keys is refused unless it is confirmed (copy-guard.ts).
+// Every node accepts these requests, because any node may propose a topology (see the controller's
+// change()). Impossible changes are rejected before they are proposed, because a decided topology
+// must be valid on every node. Changes that discard replicas are rejected unless they are confirmed
+// (copy-guard.ts).
 
 import { needsNewerParser, type UserRecord } from '../../access/user.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -47,11 +48,11 @@ export interface TopologyReport {
   readonly clusterId: ClusterId;
   readonly clusterUuid?: ClusterUuid | undefined;
   readonly epoch: number;
-  /** All that ever belonged to the cluster. */
+  /** All members that have ever belonged to the cluster. */
   readonly members: readonly MemberReport[];
   /** Names of the members that decide the next topology. */
   readonly voters: readonly string[];
-  /** Undefined while all slots rest. */
+  /** The progress of slot migration; undefined if no slot is migrating. */
   readonly moves: Moves | undefined;
 }
 
@@ -62,31 +63,31 @@ type Described = Omit<
 
 export interface MemberReport extends Described {
   readonly state: Standing;
-  /** Number of slots of which it is the first primary. */
+  /** Number of slots for which the member is the first primary. */
   readonly slots: number;
 }
 
-/** What a node says of itself when it joins. */
+/** The description that a node sends of itself when it joins. */
 export interface Newcomer extends Described {
-  /** To which its directory belongs; undefined if that is empty. */
+  /** The cluster to which the node's directory belongs; undefined if the directory is empty. */
   readonly clusterId?: ClusterId | undefined;
-  /** The UUID that its directory records, if any. */
+  /** The cluster UUID that the node's directory records, if any. */
   readonly clusterUuid?: ClusterUuid | undefined;
   readonly keyspaces: readonly KeyspaceCopies[];
-  /** Name of the member whose place it takes when it joins. */
+  /** Name of the member that the joining node replaces. */
   readonly replace?: string | undefined;
 }
 
 export type ChangeOutcome =
-  /** The topology in which the change stands, as encodeTopology() writes it. */
+  /** The topology that contains the change, as encodeTopology() writes it. */
   | { readonly kind: 'decided'; readonly topology: Buffer }
   /** Fewer than `needed` of these nodes agreed in time. The change may still be decided. */
   | { readonly kind: 'no-majority'; readonly voters: readonly string[]; readonly needed: number }
-  /** These nodes run a release whose nodes cannot join or leave. Nothing was changed. */
+  /** These nodes run a release that does not support the change. Nothing was changed. */
   | { readonly kind: 'unknown-to'; readonly members: readonly string[] };
 
 export interface Confirmation {
-  /** Whether the operator accepts that copies of keys are given up. */
+  /** Whether the operator accepts that replicas of keys are discarded. */
   readonly isConfirmed?: boolean;
 }
 
@@ -142,28 +143,28 @@ export class MemberChanges {
     };
   }
 
-  /** Whether a member does not answer, perhaps because it has moved. */
+  /** Whether any member is unreachable, perhaps because its address has changed. */
   get isAnyMissing(): boolean {
     return this.#map.present.some((member) => !this.#map.isAlive(member));
   }
 
-  /** Learns from another node of the cluster where members are that have moved. */
+  /** Learns the new addresses of members from another node's topology report. */
   learnPlaces({ clusterId, clusterUuid, members }: TopologyReport): void {
     const { topology } = this.#map;
     if (clusterId !== topology.clusterId || this.#isOtherUuid(clusterUuid)) return;
     for (const { id, peerAddress } of members) {
       const index = topology.members.findIndex((member) => member.id === id);
-      // Where it was by the topology this node has tried.
+      // An address that matches the topology is not new: this node has already tried it.
       const isNews = topology.members[index]?.peerAddress !== peerAddress;
       if (isNews && index !== this.#map.self) this.#map.foundAt(index, { peerAddress });
     }
   }
 
   /**
-   * Makes a node a member, or gives a member the addresses that it has now. Asked twice it changes
-   * nothing more: who is a member already replaces nobody. Of a member that is replaced the slots
-   * are handed over; if nobody hears it, it is declared lost. Rejects with BAD_OPTION,
-   * CONFIRMATION_REQUIRED, FOREIGN_DIRECTORY, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
+   * Adds a node as a member, or updates the addresses of an existing member. The request is
+   * idempotent: an existing member replaces nobody. A replaced member hands over its slots, or is
+   * declared lost if no node can reach it. Rejects with BAD_OPTION, CONFIRMATION_REQUIRED,
+   * FOREIGN_DIRECTORY, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
   async join(request: Newcomer): Promise<ChangeOutcome> {
     const { clusterId, clusterUuid, keyspaces, replace, ...newcomer } = request;
@@ -176,12 +177,12 @@ export class MemberChanges {
     const index = members.findIndex(({ name }) => name === newcomer.name);
     const known = members[index];
     if (clusterId !== undefined && (known === undefined || this.#isOtherUuid(clusterUuid))) {
-      // A member starts in spite of this error, and then calls this node: it may be this node that
-      // has lost its disk.
+      // An existing member starts despite this error and then contacts this node, because it may be
+      // this node that has lost its disk.
       const why = `the directory of "${newcomer.name}" belongs to another, same-named cluster`;
       throw new KvorumError('FOREIGN_DIRECTORY', why, OTHER_DIRECTORY_FIX);
     }
-    // An empty directory may become that of a member that has lost its own.
+    // A node with an empty directory may be a member that has lost its disk, and so keeps its id.
     const id = clusterId === undefined ? (known?.id ?? newcomer.id) : newcomer.id;
     const member = { ...newcomer, id };
     if (known !== undefined && isPresent(known)) {
@@ -206,8 +207,9 @@ export class MemberChanges {
   }
 
   /**
-   * Lets a member leave: its slots move to the others, then it is gone. With `isLost` it is
-   * declared dead: nobody waits for it or listens to it any more. Rejects as join().
+   * Removes a member: its slots migrate to the others, and then it is gone. With `isLost` it is
+   * declared dead, and the cluster no longer waits for it or accepts its messages. Rejects like
+   * join().
    */
   async leave(
     name: string,
@@ -225,9 +227,9 @@ export class MemberChanges {
   }
 
   /**
-   * Names new voters, and declares these members lost, although too few voters are left to decide
-   * it: the others are dead, or have lost their disks. Rejects with BAD_OPTION while enough of them
-   * can vote, and with CONFIRMATION_REQUIRED.
+   * Appoints new voters and declares these members lost, when too few voters are left for a regular
+   * decision because the others are dead or have lost their disks. Rejects with BAD_OPTION while
+   * enough voters can vote, and with CONFIRMATION_REQUIRED.
    */
   async recover(names: readonly string[], { isConfirmed }: Confirmation = {}): Promise<void> {
     const { members, topology } = this.#map;
@@ -261,14 +263,14 @@ export class MemberChanges {
     });
   }
 
-  /** Gives a member another share of the keys. Rejects as join(). */
+  /** Changes a member's capacity, which is its share of the keys. Rejects like join(). */
   async setCapacity(name: string, capacity: number): Promise<ChangeOutcome> {
     const known = this.#map.members[this.#indexOf(name)] as ClusterMember;
     if (known.capacity === capacity) return this.#unchanged();
     return await this.#change((latest) => resized(latest, known.id, capacity));
   }
 
-  /** Changes the users of clients. Rejects with what `change` throws. */
+  /** Changes the cluster's users. Rejects with any error that `change` throws. */
   async changeUsers(
     change: (users: readonly UserRecord[]) => readonly UserRecord[],
   ): Promise<ChangeOutcome> {
@@ -282,19 +284,23 @@ export class MemberChanges {
     return await this.#change((latest) => withUsers(latest, change));
   }
 
-  /** Changes the libraries of functions. Rejects with what `change` throws. */
+  /** Changes the function libraries. Rejects with any error that `change` throws. */
   async changeLibraries(
     change: (libraries: readonly string[]) => readonly string[],
   ): Promise<ChangeOutcome> {
     return await this.#change((latest) => withLibraries(latest, change));
   }
 
-  /** Brings the slots that move back to where they came from. Rejects with BAD_OPTION. */
+  /**
+   * Cancels the migration and returns the slots to their previous owners. Rejects with BAD_OPTION.
+   */
   async cancelPlan(): Promise<ChangeOutcome> {
     return await this.#change(cancelled);
   }
 
-  /** What a change would move, after all that moves already. Throws what join() rejects with. */
+  /**
+   * Estimates what a change would migrate after the current migration. Throws the errors of join().
+   */
   preview(idea: ChangeIdea): MovePreview {
     const { present, topology } = this.#map;
     const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
@@ -314,7 +320,7 @@ export class MemberChanges {
     return { ...this.#progress.previewOf(planned), warnings, copyLoss };
   }
 
-  /** Whether a member may stop for a while, if no other one is asked for. Throws BAD_OPTION. */
+  /** Returns whether a member may stop temporarily, given the reserved stops. Throws BAD_OPTION. */
   adviceToStop(name: string, reserved = this.#reservations.reserved): StopAdvice {
     const isMoving = this.#steward.hasWork;
     return stopAdvice(this.#map, this.#indexOf(name), { isMoving, reserved });
@@ -357,7 +363,7 @@ export class MemberChanges {
     return { kind: 'no-majority', voters: names, needed };
   }
 
-  /** The outcome of a change that stands already. */
+  /** Returns the outcome of a change that is already in effect. */
   #unchanged(): ChangeOutcome {
     return { kind: 'decided', topology: encodeTopology(this.#map.topology) };
   }

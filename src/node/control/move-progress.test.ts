@@ -28,7 +28,7 @@ function placed(topology: AgreedTopology): PlacedTopology {
   return new PlacedTopology({ ...topology, keyspaces: [DEFAULT_KEYSPACE] });
 }
 
-test('a node tells what of a plan is left, how fast it goes, and when it ends', () => {
+test('a node reports the remaining work, the rate and the ETA of a migration', () => {
   const members = [1, 2, 3].map(member);
   const stated = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
   const map = { self: 0, topology: new PlacedTopology(stated) };
@@ -53,7 +53,7 @@ test('a node tells what of a plan is left, how fast it goes, and when it ends', 
     ...{ slotsWaiting: 0, waitsFor: [] },
   });
 
-  // The newcomer takes over 10 MB a second.
+  // The joining node receives 10 MB per second.
   const preview = progress.previewOf(map.topology);
   equal(preview.bytes, first.bytesLeft);
   equal(preview.durationMs, Math.round(6_000 + first.bytesLeft / 10_000));

@@ -1,7 +1,7 @@
-// How far the slots that move are on their way, as this node sees it.
+// The progress of slot migration, as this node sees it.
 //
-// A plan moves copies of all keyspaces. They are counted by the keyspace with the most copies,
-// whose primaries change wherever those of others do.
+// A plan moves replicas of all keyspaces. Progress is measured on the keyspace with the most
+// replicas, whose primaries change wherever those of any other keyspace do.
 
 import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -11,40 +11,42 @@ import type { EngineStats } from '../../storage/engine.ts';
 import { ARRIVED, areSameOwners, FILLING, type PlacedTopology } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 
-/** Slots on their way to other nodes. */
+/** The progress of the current slot migration. */
 export interface Moves {
   readonly slotsTotal: number;
   readonly slotsLeft: number;
-  /** An estimate from what this node has in its slots; undefined if it has none. */
+  /** Bytes left to copy, estimated from this node's slots; undefined if it has no slots. */
   readonly bytesLeft: number | undefined;
-  /** So much has moved in a second since this node heard of the plan, by the same estimate. */
+  /** Estimated transfer rate since this node learned of the plan. */
   readonly bytesPerSecond: number | undefined;
-  /** If it goes on as it did since this node heard of the plan; undefined at the beginning. */
+  /** Time remaining at the rate since this node learned of the plan; undefined at the beginning. */
   readonly leftMs: number | undefined;
-  /** How many of those left wait for members that are down, and the names of these. */
+  /**
+   * Number of remaining slots that are blocked by members that are down, and those members' names.
+   */
   readonly slotsWaiting: number;
   readonly waitsFor: readonly string[];
 }
 
-/** What a plan would move. */
+/** An estimate of what a plan would migrate. */
 export interface MovePreview {
   readonly slots: number;
-  /** An estimate from what this node has in its slots; undefined if it has none. */
+  /** Bytes to copy, estimated from this node's slots; undefined if it has no slots. */
   readonly bytes: number | undefined;
-  /** A rough estimate for nodes that have little else to do; undefined if it cannot be told. */
+  /** A rough duration for mostly idle nodes; undefined if it cannot be estimated. */
   readonly durationMs: number | undefined;
-  /** How many of them would wait for members that are down, and the names of these. */
+  /** Number of slots that would be blocked by members that are down, and those members' names. */
   readonly slotsWaiting: number;
   readonly waitsFor: readonly string[];
-  /** What would be wrong afterwards, and is not yet. */
+  /** New problems that the change would cause. */
   readonly warnings: readonly string[];
-  /** Which copies the change would give up. If there are any, it must be confirmed. */
+  /** The replicas that the change would discard. If there are any, the change must be confirmed. */
   readonly copyLoss: readonly string[];
 }
 
-/** What a plan takes that moves hardly any data: `npm run bench -- rebuild`. */
+/** Duration of a plan that moves almost no data, measured with `npm run bench -- rebuild`. */
 const STEPS_MS = 6_000;
-/** So much a node takes over in a second if values have 100 bytes. Larger ones are faster. */
+/** The rate at which a node receives data if values have 100 bytes. Larger values are faster. */
 const COPIED_BYTES_PER_SECOND = 10_000_000;
 
 interface Sized {
@@ -53,7 +55,7 @@ interface Sized {
 
 interface Plan {
   readonly owners: Uint16Array;
-  /** When this node heard of it, and what was left then. */
+  /** The time at which this node learned of the plan, and the work that was left then. */
   readonly sinceMs: number;
   readonly slotsThen: number;
   readonly copiesThen: number;
@@ -88,7 +90,7 @@ export class MoveProgress {
     }
   }
 
-  /** Undefined while all slots rest. */
+  /** The migration progress; undefined if no slot is migrating. */
   get moves(): Moves | undefined {
     if (this.#plan === undefined) return undefined;
     const { copiesThen, sinceMs, slotsThen } = this.#plan;
@@ -110,7 +112,7 @@ export class MoveProgress {
     };
   }
 
-  /** What would move by the plan of a topology that nobody has decided. */
+  /** Estimates what the plan of a hypothetical topology would migrate. */
   previewOf(topology: PlacedTopology): Omit<MovePreview, 'warnings' | 'copyLoss'> {
     const moves = movesIn(topology);
     const { slotBytes } = this;
@@ -123,7 +125,7 @@ export class MoveProgress {
     return { slots: slotsIn(moves), bytes, durationMs, ...waiting };
   }
 
-  /** Average size of a slot on this node; undefined if it has none. */
+  /** Average size of a slot on this node; undefined if the node has no slots. */
   get slotBytes(): number | undefined {
     const { self, topology } = this.#map;
     const widest = widestOf(topology.configured);
@@ -134,13 +136,13 @@ export class MoveProgress {
   }
 }
 
-/** Slots that move alike, from the same nodes to the same ones. */
+/** A group of slots that migrate from the same nodes to the same nodes. */
 interface Move {
   readonly slots: number;
   readonly stage: number;
-  /** The nodes that get a copy and have none yet. */
+  /** The nodes that will get a replica and have none yet. */
   readonly newcomers: readonly MemberIndex[];
-  /** Members that are down, without which it cannot go on. */
+  /** Members that are down and block this migration. */
   readonly holdingUp: readonly MemberIndex[];
 }
 
@@ -164,7 +166,7 @@ function copiesLeftOf(moves: readonly Move[]): number {
   return open.reduce((sum, { newcomers, slots }) => sum + newcomers.length * slots, 0);
 }
 
-/** The slots whose copies stand on other nodes after the plan. */
+/** Returns the groups of slots whose replicas are on different nodes after the plan. */
 function movesIn(topology: PlacedTopology): Move[] {
   const [now, next] = tablesOf(topology);
   if (now === undefined || next === undefined) return [];
@@ -180,7 +182,7 @@ function movesIn(topology: PlacedTopology): Move[] {
   return moves;
 }
 
-/** The preference lists before and after the plan. */
+/** Returns the preference tables before and after the plan. */
 function tablesOf({ configured, layouts }: PlacedTopology): PreferenceTable[] {
   const widest = widestOf(configured);
   return layouts.map((layout) => layout.tableOf(widest));

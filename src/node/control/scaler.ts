@@ -1,10 +1,10 @@
-// Lets the number of nodes follow the traffic. The steward looks at the load of all members once a
-// second, decides how many nodes the cluster wants (topology/scaling.ts), and has that number
-// written into the topology, where every node can read it. Then it tells the machines, and lets a
-// member leave when there are too many.
+// The autoscaler. Once a second the controller checks the load of all members, decides the target
+// number of nodes (topology/scaling.ts), and writes that number into the topology, where every node
+// can read it. Then it passes the target to the machine provider, and removes a member if there are
+// too many.
 //
-// Machines that start bring nodes that join by themselves. Whoever starts and stops machines
-// without being told, such as `kvorum dev`, asks for the number (GET /v1/scale).
+// The nodes on newly started machines join on their own. A tool that starts and stops machines
+// without being notified, such as `kvorum dev`, polls the target (GET /v1/scale).
 
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
@@ -27,11 +27,11 @@ interface ScalerParts {
   readonly options: ScalingOptions;
 }
 
-/** How many nodes the cluster has and wants. */
+/** The current and the target number of nodes. */
 export interface ScaleReport {
   readonly nodes: number;
   readonly wanted: number;
-  /** Only the node that decides knows why. */
+  /** The reason for the target. Only the deciding node knows it. */
   readonly why: string | undefined;
   /** Why machines could not be started or stopped. */
   readonly problem: string | undefined;
@@ -41,7 +41,7 @@ export class Scaler {
   readonly #parts: ScalerParts;
   #memory: ScaleMemory | undefined;
   #why: string | undefined;
-  /** The epoch in which the member that would have to leave cannot be spared. */
+  /** The epoch in which removing the next member was found to be impossible. */
   #neededIn: number | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -124,7 +124,8 @@ export class Scaler {
     const { map, steward } = this.#parts;
     const leaver = this.#leaverAmong(staying);
     if (leaver === undefined || this.#neededIn === map.epoch) return;
-    // Who leaves without a plan that lets the others hold all copies would do so for ever.
+    // Check first that a plan without the member exists, because otherwise it would never finish
+    // leaving.
     this.#neededIn = map.epoch;
     await steward.change((latest) => {
       const next = withOneLess(latest, leaver.id);
@@ -144,7 +145,7 @@ export class Scaler {
   }
 }
 
-/** The same of a cluster whose number of nodes does not follow its traffic. */
+/** Returns the scale report of a cluster without autoscaling. */
 export function scaleOf({ members, present, topology }: ClusterMap): ScaleReport {
   const nodes = present.filter((member) => isStaying(members[member])).length;
   return { nodes, wanted: topology.wanted ?? nodes, why: undefined, problem: undefined };

@@ -1,7 +1,8 @@
-// Whether a node may stop for a while, as an operator asks before each step of a rolling restart.
+// Decides whether a node may stop temporarily, which an operator checks before each step of a
+// rolling restart.
 //
-// This node may have heard of a trouble later than others. So a node that seems suspect, or was not
-// heard yet, counts as down here, though requests are still sent to a suspect one.
+// This node may learn of a problem later than others. So a node that is suspect, or has sent
+// nothing yet, counts as down here, although requests are still sent to a suspect node.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { memberHealth } from '../cluster-info.ts';
@@ -10,14 +11,14 @@ import { servedRequests } from '../served-requests.ts';
 
 export interface StopAdvice {
   readonly isSafe: boolean;
-  /** Why it should go on; undefined if it may stop. */
+  /** Why the node must keep running; undefined if it may stop. */
   readonly why: string | undefined;
 }
 
 export interface StopCircumstances {
-  /** Whether members or slots are on their way. */
+  /** Whether a membership change or a slot migration is in progress. */
   readonly isMoving: boolean;
-  /** Members that were told that they may stop (stop-reservations.ts). They count as down. */
+  /** Members that hold a reservation to stop (stop-reservations.ts). They count as down. */
   readonly reserved: ReadonlySet<MemberIndex>;
 }
 
@@ -55,7 +56,8 @@ function reasonToStay(
   const loadOf = (member: MemberIndex) => map.gossip.heartbeat(member).load;
   const rebuilding = present.filter((member) => loadOf(member).isRebuilding);
   if (rebuilding.length > 0) return `copies are being rebuilt on ${namesOf(map, rebuilding)}`;
-  // While a node is down, the others keep its writes for as long as it takes.
+  // Hints block a stop only if all nodes are up, because they stay for as long as their target is
+  // down.
   const keepers = present.filter((member) => loadOf(member).hints > 0);
   if (alive.size === others.length && keepers.length > 0) {
     return `a node still gets what it missed from ${namesOf(map, keepers)}`;
@@ -70,7 +72,7 @@ function isServedBy(map: ClusterMap, alive: ReadonlySet<MemberIndex>): boolean {
     isAlive: (member: MemberIndex) => alive.has(member),
     takesWrites: (member: MemberIndex) => !map.isDiskFull(member),
   };
-  // `local-quorum` asks for other replicas in each data center.
+  // `local-quorum` needs different replicas in each data center.
   const homes = new Set(map.present.map((member) => map.dataCenterOf(member)));
   return [...homes].every((home) => {
     const { reads, writes } = servedRequests(map.topology, { ...view, home });
@@ -82,7 +84,7 @@ function keepsMajority({ topology: { voters } }: ClusterMap, alive: ReadonlySet<
   return 2 * voters.filter(({ member }) => alive.has(member)).length > voters.length;
 }
 
-/** Whether the voters have a majority, but only with this one. */
+/** Whether the live voters form a majority only with `leaver`. */
 function isDecisive(
   { topology: { voters } }: ClusterMap,
   leaver: MemberIndex,

@@ -1,10 +1,11 @@
-// Makes the answer "this node may stop" exclusive. A node that was told so still runs for a while,
-// so without a record every node of a cluster could be told the same at once.
+// Makes the permission "this node may stop" exclusive. A node that has received it keeps running
+// for a while, so without a record every node of a cluster could get the same permission at once.
 //
-// The node that is asked records a reservation on all live members, and each replies with the
-// reservations that it holds. Reserved members count as down. Of two concurrent requests at least
-// one sees the other, because each member handles them in some order. A request that fails because
-// of a reservation withdraws its own and tries again after a random pause, so one of them succeeds.
+// The node that receives the request records a reservation on all live members, and each replies
+// with the reservations that it holds. Reserved members count as down. Of two concurrent requests
+// at least one sees the other, because each member handles them in some order. A request that fails
+// because of a reservation withdraws its own and retries after a random pause, so one of them
+// succeeds.
 //
 // Reservations are kept in memory only: the members that stay up remember them. A reservation ends
 // when its member has restarted, or after RESERVATION_MS.
@@ -16,7 +17,10 @@ import type { ReservationReply, ReservationRequest } from '../../protocol/messag
 import type { ClusterMap } from '../cluster-map.ts';
 import type { StopAdvice } from './stop-advice.ts';
 
-/** Long enough for a service manager to stop the node, from when on it counts as down anyway. */
+/**
+ * Lifetime of a reservation: enough for a service manager to stop the node, which then counts as
+ * down.
+ */
 export const RESERVATION_MS = 60_000;
 const REPLY_MS = 1_000;
 const ATTEMPTS_MAX = 5;
@@ -30,7 +34,7 @@ export interface StopReservationsDependencies {
   readonly peers: Pick<Peers, 'ask' | 'supports'>;
 }
 
-/** Judges a stop, given the other members that may stop at any moment. */
+/** Decides whether a member may stop, given the other members that may stop at any moment. */
 export type StopJudge = (reserved: ReadonlySet<MemberIndex>) => StopAdvice;
 
 interface Reservation {
@@ -42,7 +46,7 @@ interface Reservation {
 
 export class StopReservations {
   readonly #dependencies: StopReservationsDependencies;
-  /** By node number, then by the token of the request. */
+  /** The reservations, by node number and then by the token of the request. */
   readonly #reservations = new Map<number, Map<number, Reservation>>();
 
   constructor(dependencies: StopReservationsDependencies) {
@@ -54,7 +58,7 @@ export class StopReservations {
     return this.#membersNumbered(this.#listReserved());
   }
 
-  /** Records or withdraws a reservation for the node that asks. */
+  /** Records or withdraws a reservation on behalf of the requesting node. */
   answer({ node, generation, token, forMs }: ReservationRequest): ReservationReply {
     const { clock, map } = this.#dependencies;
     if (map.memberNumbered(node) !== undefined) {
@@ -65,7 +69,7 @@ export class StopReservations {
     return { kind: 'reserved', nodes: this.#listReserved() };
   }
 
-  /** If the resolved advice is that the member may stop, it holds a reservation. */
+  /** Requests permission for a member to stop. If it is granted, the member holds a reservation. */
   async reserve(member: MemberIndex, judge: StopJudge): Promise<StopAdvice> {
     const { clock, random } = this.#dependencies;
     for (let attempt = 1; ; attempt++) {
@@ -80,7 +84,7 @@ export class StopReservations {
   async #attempt(member: MemberIndex, judge: StopJudge): Promise<StopAdvice> {
     const { map, random } = this.#dependencies;
     const local = judge(this.reserved);
-    // A member that is down or has left takes nothing away by stopping.
+    // A member that is down or has left needs no reservation, because stopping it changes nothing.
     if (!local.isSafe || !map.isPresent(member) || !map.isAlive(member)) return local;
     const { generation } = map.gossip.heartbeat(member);
     const node = map.nodeNumber(member);
@@ -107,7 +111,7 @@ export class StopReservations {
     return Promise.all(replies);
   }
 
-  /** Removes the reservations that have ended, and returns the node numbers of the others. */
+  /** Removes expired reservations and returns the node numbers of the remaining ones. */
   #listReserved(): number[] {
     const { clock, map } = this.#dependencies;
     const nowMs = clock.monotonicMs();

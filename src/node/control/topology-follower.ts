@@ -1,13 +1,13 @@
-// Takes each new topology that the cluster decides: from the steward, which sends it, or from any
-// node whose frames have a later epoch.
+// Adopts each new topology that the cluster decides, either from the controller, which sends it, or
+// from any node whose frames have a later epoch.
 //
-//   arrived  → requests route by it from the next one on
-//   recorded → it is in the data directory, and what the node is to get is marked as being rebuilt
-//   taken    → all requests that began under an earlier one are over; heartbeats say so
-//   settled  → all nodes with slots have taken it, but for those that are away: comparisons count
+//   arrived  → all new requests are routed by the topology
+//   recorded → it is in the data directory, and incoming slots are marked as being rebuilt
+//   taken → all requests that began under an earlier topology have finished; heartbeats report it
+//   settled  → all nodes with slots have taken it, except those that are away: comparisons count
 //              for the hand-over of slots, and this node drops the slots that it has given up
 //
-// A slot takes its next step only after the present one has settled, so no two nodes are ever two
+// A slot takes its next step only after the current step has settled, so no two nodes are ever two
 // steps apart.
 
 import { messageOf } from '../../base/errors.ts';
@@ -29,16 +29,19 @@ import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts
 import type { ClusterMap } from '../cluster-map.ts';
 
 /**
- * How long nodes wait for the steward, which sends a topology to one after the other, before they
- * fetch it: the newest one so long, the next one twice as long, and so on.
+ * How long a node waits for the controller, which sends a topology to one node at a time, before
+ * fetching it. The newest node waits this long, the next twice as long, and so on.
  */
 const TURN_MS = 50;
 const TURNS_MAX = 8;
-/** Interval of the checks while a topology is not settled. */
+/** Interval between checks while a topology is not settled. */
 const LOOK_MS = 50;
-/** The same while somebody waits until it is in the directory, which takes a few syncs. */
+/**
+ * Interval between checks while a caller waits for the topology to be recorded, which takes a few
+ * syncs.
+ */
 const RECORD_MS = 5;
-/** Interval of the attempts to drop slots that still have hints. */
+/** Interval between attempts to drop slots that still have hints. */
 const DROP_MS = 5_000;
 /** Assumed throughput of the slowest write, in bytes per millisecond; as in admission.ts. */
 const BYTES_PER_MS = 2 * 1024;
@@ -48,9 +51,9 @@ export interface FollowerParts {
   readonly host: Pick<Host, 'clock' | 'log'>;
   readonly context: ReplicationContext;
   readonly rounds: RoundMember;
-  /** Called right before and right after requests begin to route by another topology. */
+  /** Called right before and right after routing switches to another topology. */
   readonly onSwap: { before(): void; after(before: PlacedTopology): void };
-  /** The slots that were handed over to this node, as in TopologyReply. */
+  /** Returns the slots that were handed over to this node, as in TopologyReply. */
   readonly handedOver: () => Buffer;
   readonly onSettled: () => void;
 }
@@ -61,11 +64,11 @@ export class TopologyFollower {
   #taken: number;
   /** The epoch of the topology that is in the data directory. */
   #recorded: number;
-  /** Whether it may still have copies of slots that it has given up. */
+  /** Whether this node may still have replicas of slots that it has given up. */
   #hasGivenUp = true;
   #timer: Timer | undefined;
   #isClosed = false;
-  /** Members that were asked for a later topology and have not answered yet. */
+  /** Members from which a later topology has been requested and that have not responded yet. */
   readonly #asked = new Set<MemberIndex>();
 
   constructor(parts: FollowerParts) {
@@ -80,12 +83,14 @@ export class TopologyFollower {
     return this.#encoded;
   }
 
-  /** As the voters know it. */
+  /** The current topology as a consensus decision, as the voters know it. */
   get decree(): Decree {
     return { epoch: this.#parts.map.epoch, value: this.#encoded };
   }
 
-  /** Whether a start would begin by the topology of this epoch, or a later one. Waits for that. */
+  /**
+   * Waits until the topology of this epoch or a later one is on disk. Returns false on a timeout.
+   */
   async remembers(epoch: number): Promise<boolean> {
     const { context, host } = this.#parts;
     const endMs = host.clock.monotonicMs() + context.requestMs;
@@ -96,7 +101,7 @@ export class TopologyFollower {
     return true;
   }
 
-  /** The latest epoch under which all open requests of this node began. */
+  /** The latest epoch such that no in-flight request of this node began under an earlier one. */
   get taken(): number {
     return this.#taken;
   }
@@ -110,7 +115,7 @@ export class TopologyFollower {
     this.#timer?.cancel();
   }
 
-  /** Answers another node, and takes its topology if that is newer. */
+  /** Handles a topology request from another node, and adopts its topology if that is newer. */
   exchange({ epoch, topology }: TopologyRequest): Reply {
     if (topology !== undefined && epoch > this.#parts.map.epoch) {
       this.take(topology);
@@ -118,7 +123,7 @@ export class TopologyFollower {
     return this.state(epoch);
   }
 
-  /** What this node tells an asker that routes by `epoch`. */
+  /** Returns this node's topology state for a requester that routes by `epoch`. */
   state(epoch: number): TopologyReply {
     const { map, context } = this.#parts;
     return {
@@ -132,7 +137,7 @@ export class TopologyFollower {
     };
   }
 
-  /** A frame of the member had this epoch. */
+  /** Records the epoch of a member's frame, and schedules a fetch if the epoch is newer. */
   hear(member: MemberIndex, epoch: number): void {
     const { host, map } = this.#parts;
     map.heardEpoch = Math.max(map.heardEpoch, epoch);
@@ -153,7 +158,7 @@ export class TopologyFollower {
     const answer = await answerOf(context.peers, member, request, context.requestMs);
     this.#asked.delete(member);
     if (answer.kind !== 'topology' || answer.topology === undefined) return;
-    // Another member may have been faster.
+    // Another member may have delivered the topology in the meantime.
     if (answer.epoch <= map.epoch) return;
     try {
       this.take(answer.topology);
@@ -163,8 +168,7 @@ export class TopologyFollower {
   }
 
   /**
-   * Does nothing if the topology is not newer. Throws as decodeTopology, PlacedTopology and
-   * Engine.write.
+   * Adopts a topology if it is newer. Throws like decodeTopology, PlacedTopology and Engine.write.
    */
   take(encoded: Buffer): void {
     const { context, host, map, onSwap, rounds } = this.#parts;
@@ -185,7 +189,9 @@ export class TopologyFollower {
     this.#record(agreed.epoch);
   }
 
-  /** Keys that a flush has removed stay so in the slots that this node gets. */
+  /**
+   * Extends the purge watermarks to newly gained slots, so that flushed keys stay removed in them.
+   */
   #coverGained(before: PlacedTopology, placed: PlacedTopology): void {
     const { context, map } = this.#parts;
     for (const keyspace of context.keyspaces) {
@@ -201,7 +207,7 @@ export class TopologyFollower {
     admission.countEarlier();
     const endMs = clock.monotonicMs() + requestMs + inFlightBytes / BYTES_PER_MS;
     try {
-      // First what says which slots are being rebuilt: without it, empty copies would have a vote.
+      // Record the rebuild state first, because without it empty replicas would have a vote.
       await context.rebuild.record();
       if (map.epoch === epoch) {
         await engine.followTopology(this.#encoded);
@@ -221,7 +227,10 @@ export class TopologyFollower {
     this.#look();
   }
 
-  /** Checks whether all nodes have taken the topology, and drops what this one has given up. */
+  /**
+   * Checks whether all nodes have taken the topology, and drops the slots that this node has given
+   * up.
+   */
   #look(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -256,7 +265,7 @@ export class TopologyFollower {
       const isDone = await dropGivenUp(context, rounds);
       if (epoch === this.#parts.map.epoch) this.#hasGivenUp = !isDone;
     } catch (error) {
-      // A disk that refuses this also refuses writes, which report it.
+      // A disk that fails here also fails writes, which report the problem.
       host.log.warn('given-up slots not dropped', { why: messageOf(error) });
     }
     if (this.#hasGivenUp && !this.#isClosed) this.#lookAgain(DROP_MS);
@@ -270,7 +279,7 @@ const NEWS = {
   lost: 'was declared lost',
 } as const;
 
-/** For the log: who has come or gone, and whether slots are on their way. */
+/** Returns log fields that list the membership changes and whether slots are migrating. */
 function newsIn({ members, placement }: AgreedTopology, before: AgreedTopology) {
   const news = members.flatMap(({ name, membership = 'in' }, index) => {
     const known = before.members[index];

@@ -1,17 +1,17 @@
 // The time up to which the engine may remove expired values. A node decides that on its own and
 // cannot undo it, so the time is the earliest of these:
 //
-// - What the clocks of a majority of all members show, minus a grace period. A minority of wrong
+// - The time on the clocks of a majority of all members, minus a grace period. A minority of wrong
 //   clocks, this node's included, therefore destroys nothing. The clock of a member that is down
-//   continues to count, from its last reading.
+//   still counts, extrapolated from its last reading.
 // - The time up to which `expired` events were published, because a stub has lost its expiry.
 
 import type { ReplicaContext } from '../../replication/replica/replica-context.ts';
 import type { CommonTime } from '../common-time.ts';
 
 /**
- * A node goes by its own clock while that is up to 3 s behind the common time. It must not meet the
- * stub of a value that it considers alive.
+ * The grace period. A node uses its own clock while that is up to 3 s behind cluster time, and must
+ * not find a stub for a value that it still considers live.
  */
 const GRACE_MS = 5_000;
 

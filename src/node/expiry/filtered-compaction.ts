@@ -1,4 +1,4 @@
-// The background job "compaction" of a node: that of the engine, with the filter for objects.
+// A node's background compaction job: the engine's compaction with the expiry filter for objects.
 
 import type { JobBody } from '../../host/host.ts';
 import { runJob as compact } from '../../storage/compaction/compaction-job.ts';

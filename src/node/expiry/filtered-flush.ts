@@ -1,4 +1,4 @@
-// The background job "flush" of a node: that of the engine, with the filter for objects.
+// A node's background flush job: the engine's flush with the expiry filter for objects.
 
 import type { JobBody } from '../../host/host.ts';
 import { runJob as flush } from '../../storage/flush-job.ts';

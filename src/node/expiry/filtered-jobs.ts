@@ -3,7 +3,7 @@
 
 import { STORAGE_JOBS } from '../../storage/open-engine.ts';
 
-/** By the name of the job, the URL of a module that exports `runJob`. */
+/** Maps each job name to the URL of a module that exports `runJob`. */
 export const FILTERED_JOBS: Readonly<Record<string, string>> = {
   ...STORAGE_JOBS,
   flush: new URL('./filtered-flush.ts', import.meta.url).href,

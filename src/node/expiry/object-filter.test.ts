@@ -26,7 +26,7 @@ const objects = fc.array(siblings, { maxLength: 2 }).map((all) => {
   }, EMPTY_OBJECT);
 });
 
-test('on bytes, the filter does what stripExpired() does on objects', () => {
+test('the filter on encoded bytes matches stripExpired() on objects', () => {
   const property = fc.property(objects, times, (object, horizonMs) => {
     const bytes = encodeObject(object);
     equal(OBJECT_FILTER.expiryOf(KEYSPACE, bytes), firstStrippableMs(object));
@@ -37,7 +37,7 @@ test('on bytes, the filter does what stripExpired() does on objects', () => {
   fc.assert(property, { numRuns: 400 });
 });
 
-test('a damaged object never makes the filter throw or grow a value', () => {
+test('a corrupt object never makes the filter throw or grow a value', () => {
   const property = fc.property(objects, fc.nat(40), fc.nat(255), (object, at, byte) => {
     const bytes = encodeObject(object);
     bytes[at % bytes.length] = byte;

@@ -21,7 +21,8 @@ export const OBJECT_FILTER: ExpiryFilter = {
   expiryOf(keyspace: KeyspaceNumber, value: Buffer): number {
     // This keyspace and the one after it hold the node's own records, which are not objects.
     if (keyspace >= HINTS_KEYSPACE) return NEVER;
-    // Every entry of every flush and compaction passes here, so the usual ones are not decoded.
+    // Every entry of every flush and compaction passes here, so typical entries are not fully
+    // decoded.
     if (plain.read(value, 0, value.length)) {
       if (plain.expiresAt <= STUB_EXPIRY || plain.isCounted) return NEVER;
       if (plain.valueLength > INTEGER_BYTES_MAX) return plain.expiresAt;
@@ -29,7 +30,7 @@ export const OBJECT_FILTER: ExpiryFilter = {
     try {
       return firstStrippableMs(decodeObject(value));
     } catch (error) {
-      // Compaction must go on. A read of the key reports that the object is invalid.
+      // Compaction must continue. A read of the key reports that the object is invalid.
       if (!hasCode(error, 'BAD_BYTES')) throw error;
       return NEVER;
     }

@@ -1,12 +1,14 @@
-// The UUID that tells this cluster from every other cluster. The cluster id cannot: it is a digest
-// of the first configuration, so all clusters that began with the same names share it.
+// The UUID that distinguishes this cluster from every other cluster. The cluster id cannot do that,
+// because it is a digest of the first configuration, so all clusters that began with the same names
+// share it.
 //
-// Every frame carries the UUID of its sender, and frames with another UUID are refused. A node
-// without a UUID (an empty directory, or one of an earlier release) adopts that of any member. The
-// first member generates a UUID once every other member has said that it has none. A majority
-// would not do: the missing member may be the only one that has kept its disk.
+// Every frame carries the UUID of its sender, and frames with another UUID are rejected. A node
+// without a UUID (with an empty directory, or one from an earlier release) adopts the UUID of any
+// member. The first member generates a UUID once every other member has reported that it has none.
+// A majority would not be enough, because the missing member may be the only one that has kept its
+// disk.
 //
-// The UUID has version 7 (RFC 9562), so it also tells when it was generated.
+// The UUID has version 7 (RFC 9562), so it also records when it was generated.
 
 import { messageOf } from '../../base/errors.ts';
 import { type ClusterUuid, UUID_BYTES, uuidFromBytes, uuidToBytes } from '../../base/ids.ts';
@@ -28,12 +30,12 @@ const RETRY_MS = 5_000;
 type IdentityHost = Pick<Host, 'clock' | 'disk' | 'log' | 'random'>;
 
 export class ClusterIdentity {
-  /** Whether the directory was empty when this process started. An upgraded one was not. */
+  /** Whether the directory was empty when this process started. An upgraded directory was not. */
   readonly isFirstRun: boolean;
   readonly #host: IdentityHost;
   readonly #map: ClusterMap;
   #bytes: Buffer | undefined;
-  /** By member: the epoch of its latest frame that said that it has no UUID. */
+  /** For each member, the epoch of its latest frame that reported no UUID. */
   readonly #epochWithoutUuid: number[] = [];
   /** Monotonic time of the next attempt to record the UUID; Infinity if none is needed. */
   #recordDueMs = Number.POSITIVE_INFINITY;
@@ -46,8 +48,9 @@ export class ClusterIdentity {
   }
 
   /**
-   * `directory` is the identity with which the engine was opened. `joined` is the UUID that the
-   * cluster has told a node that joins. Rejects with IO_ERROR or NEWER_FORMAT.
+   * Loads the cluster identity. `directory` is the identity with which the engine was opened.
+   * `joined` is the UUID that a joining node received from the cluster. Rejects with IO_ERROR or
+   * NEWER_FORMAT.
    */
   static async load(
     host: IdentityHost,
@@ -83,24 +86,24 @@ export class ClusterIdentity {
     return uuid !== undefined && this.#bytes !== undefined && !this.#bytes.equals(uuid);
   }
 
-  /** Call this for each accepted frame of a member. */
+  /** Learns from the header of a member's frame. Call it for each accepted frame. */
   hear(member: MemberIndex, { capabilities, clusterUuid, epoch }: FrameHeader): void {
     if (this.#bytes !== undefined) return;
     if (clusterUuid !== undefined) this.#adopt(Buffer.from(clusterUuid));
     else {
-      // A node of an earlier release cannot tell: its directory may have a UUID all the same.
+      // A node of an earlier release sends no UUID even if its directory has one.
       this.#epochWithoutUuid[member] = capabilities.has('cluster-uuid') ? epoch : 0;
       this.#generateIfDue();
     }
   }
 
-  /** Call this regularly. */
+  /** Generates or records the UUID when that is due. Call it regularly. */
   tick(nowMs: number): void {
     if (this.#bytes === undefined) this.#generateIfDue();
     else if (nowMs >= this.#recordDueMs) this.#recording = this.#record();
   }
 
-  /** Call this when no more frames or ticks arrive. */
+  /** Waits for a pending write of the UUID. Call it when no more frames or ticks arrive. */
   async close(): Promise<void> {
     await this.#recording;
   }
@@ -134,7 +137,9 @@ export class ClusterIdentity {
   }
 }
 
-/** A damaged file counts as missing, because the other members know the UUID. */
+/**
+ * Reads the cluster record. A corrupt file counts as missing, because other members know the UUID.
+ */
 export async function readUndamagedRecord({
   disk,
   log,
@@ -156,7 +161,7 @@ function generateUuid(wallMs: number, randomBytes: Uint8Array): Buffer {
   return bytes;
 }
 
-/** Milliseconds from the generation of a UUID to the time `wallMs`. */
+/** Returns the milliseconds from the generation of a UUID to the time `wallMs`. */
 export function uuidAgeMs(uuid: Buffer, wallMs: number): number {
   return wallMs - uuid.readUIntBE(0, TIME_BYTES);
 }

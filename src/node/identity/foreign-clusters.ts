@@ -1,6 +1,6 @@
-// Frames of nodes that have this cluster's id but belong to another cluster. None of their messages
-// takes effect. If this node may be a member of theirs that has lost its disk, it fetches their
-// topology and acts as membership-claim.ts decides.
+// Handles frames from nodes that have this cluster's id but belong to another cluster. None of
+// their messages takes effect. If this node may be a member of that cluster that has lost its disk,
+// it fetches their topology and acts as membership-claim.ts decides.
 
 import type { ByteReader } from '../../base/bytes.ts';
 import { type Address, SLOT_COUNT, type Slot, uuidFromBytes } from '../../base/ids.ts';
@@ -20,7 +20,7 @@ import type { Rejoin } from './rejoin.ts';
 const REQUEST_PERIOD_MS = 500;
 /** A caller whose topology has not arrived within this time is reported as foreign. */
 const REPLY_MS = 3_000;
-/** A caller is forgotten after this silence. A running node calls several times a second. */
+/** A caller is forgotten after this much silence. A running node gossips several times a second. */
 const FORGET_MS = 30_000;
 /** Maximum number of callers that are tracked at once. */
 const CALLERS_MAX = 64;
@@ -33,19 +33,19 @@ export interface ForeignClustersDependencies {
   /** Sends a request for the topology, as a node without a UUID would. */
   readonly requestTopology: (from: Address) => void;
   readonly engine: Pick<Engine, 'countOf' | 'digests'>;
-  /** Called at most once. The node refuses clients from then on, and must be closed. */
+  /** Called at most once. The node rejects clients from then on, and must be closed. */
   readonly onRejoin: ((rejoin: Rejoin) => void) | undefined;
 }
 
-/** The times are monotonic. */
+/** A foreign node that contacts this node. Its times are monotonic. */
 interface Caller {
   readonly firstHeardMs: number;
   lastHeardMs: number;
   requestedMs: number;
-  /** The age of its cluster at its latest digest. */
+  /** The age of the caller's cluster at its latest digest. */
   ageMs: number;
   hasSeenPredecessor: boolean;
-  /** Whether it has been reported as a node of an unrelated cluster. */
+  /** Whether the caller has been reported as a node of an unrelated cluster. */
   isReported: boolean;
 }
 
@@ -54,7 +54,10 @@ type Digest = Extract<GossipMessage, { kind: 'digest' }>;
 export class ForeignClusters {
   readonly #dependencies: ForeignClustersDependencies;
   readonly #callers = new Map<Address, Caller>();
-  /** Why clients are refused. It lasts until the process ends: a silent caller may be cut off. */
+  /**
+   * Why clients are rejected. This lasts until the process ends, because a silent caller may only
+   * be partitioned.
+   */
   #suspension: string | undefined;
   #isRejoining = false;
 
@@ -62,7 +65,9 @@ export class ForeignClusters {
     this.#dependencies = dependencies;
   }
 
-  /** Whether this node must refuse clients, because its data may not be that of its cluster. */
+  /**
+   * Whether this node must reject clients, because its data may not be that of its real cluster.
+   */
   get isSuspended(): boolean {
     return this.#suspension !== undefined;
   }
@@ -95,10 +100,11 @@ export class ForeignClusters {
     });
   }
 
-  /** `messages` is the rest of the frame. Throws BAD_BYTES. */
+  /** Handles a foreign frame; `messages` is the rest of it. Throws BAD_BYTES. */
   hear(header: FrameHeader, messages: ByteReader, from: Address): void {
     if (this.#isRejoining || messages.left === 0) return;
-    // Gossip has frames of its own, and a caller that finds this node down sends no requests.
+    // Only the first message matters: gossip has its own frames, and a caller that finds this node
+    // down sends no requests.
     const message = readMessage(messages);
     if (message.kind === 'gossip' && message.gossip.kind === 'digest') {
       this.#hearDigest(header, message.gossip, from);

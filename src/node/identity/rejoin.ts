@@ -17,7 +17,7 @@ import { readUndamagedRecord } from './cluster-identity.ts';
 
 /** The cluster that a node rejoins. */
 export interface Rejoin {
-  /** Undefined if that cluster has no UUID yet. */
+  /** The cluster's UUID; undefined if it has none yet. */
   readonly uuid: ClusterUuid | undefined;
   readonly topology: Buffer;
 }
@@ -28,7 +28,7 @@ export interface Rejoin {
  */
 export type MoveFiles = (names: readonly string[], folder: string) => Promise<void>;
 
-/** Step 1. The node must be closed. Rejects with DIRECTORY_LOCKED, DISK_FULL or IO_ERROR. */
+/** Runs step 1. The node must be closed. Rejects with DIRECTORY_LOCKED, DISK_FULL or IO_ERROR. */
 export async function beginRejoin(
   { disk }: Pick<Host, 'disk'>,
   { uuid, topology }: Rejoin,
@@ -42,7 +42,7 @@ export async function beginRejoin(
   }
 }
 
-/** Steps 2 to 4, if step 1 was taken. Call this before each start. Rejects as beginRejoin(). */
+/** Runs steps 2 to 4 if step 1 was taken. Call it before each start. Rejects like beginRejoin(). */
 export async function finishRejoin(
   host: Pick<Host, 'disk' | 'log'>,
   nodeId: NodeId,
@@ -52,7 +52,7 @@ export async function finishRejoin(
   if ((await readUndamagedRecord(host))?.rejoin === undefined) return;
   const lock = await disk.lock();
   try {
-    // Another process may have finished it before this one got the lock.
+    // Another process may have finished the rejoin before this process got the lock.
     const { uuid, rejoin } = (await readUndamagedRecord(host)) ?? {};
     if (rejoin === undefined) return;
     const { folder, topology } = rejoin;

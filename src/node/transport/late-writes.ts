@@ -1,5 +1,5 @@
-// Recognizes a forwarded write that waited on its way, or here while this process was paused. Its
-// client has long been told that it failed, and the write would replace newer ones.
+// Detects a forwarded write that was delayed in transit, or here while this process was paused. Its
+// client was told long ago that it failed, and applying it would overwrite newer writes.
 //
 // The sender states the time by the monotonic clock of this node, which it has read before
 // (replication/quorum/leader-clocks.ts), so a step of a wall clock is never taken for delay.
@@ -10,7 +10,7 @@ import type { CapabilitySet } from '../../protocol/capabilities.ts';
 import type { Reply, Request, Sent } from '../../protocol/messages.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 
-/** After a restart, the clock that other nodes read differs by a random multiple of this. */
+/** After a restart, the clock that other nodes read differs by a random multiple of this step. */
 const CLOCK_STEP_MS = 100_000;
 
 export interface LateWritesDependencies {
@@ -23,7 +23,7 @@ export interface LateWritesDependencies {
 export interface Arrival {
   /** The age of the write. Meaningless if its sender read the clock before this node restarted. */
   readonly lateMs: number;
-  /** The reply, if the write must not run. */
+  /** The rejection to send if the write must not run. */
   readonly refusal?: Reply;
 }
 
@@ -32,13 +32,13 @@ export class LateWrites {
   readonly #clockStartMs: number;
   readonly #lags = new LagMeter();
 
-  /** `startNumber` is a random 32-bit number, drawn at each start of the node. */
+  /** `startNumber` is a random 32-bit number, generated at each start of the node. */
   constructor(dependencies: LateWritesDependencies, startNumber: number) {
     this.#dependencies = dependencies;
     this.#clockStartMs = (1 + startNumber) * CLOCK_STEP_MS;
   }
 
-  /** The clock that other nodes read. */
+  /** Returns the clock value that other nodes read. */
   clockMs(): number {
     return this.#clockStartMs + this.#dependencies.clock.monotonicMs();
   }
@@ -64,8 +64,8 @@ export class LateWrites {
     const late = `the write came ${Math.round(lateMs)} ms late, when its sender had given up`;
     const isSure = lateMs >= 0 && lateMs < CLOCK_STEP_MS;
     const why = isSure ? late : 'its sender had given up, or knew the clock of an earlier start';
-    // OVERLOADED keeps the sender from having another primary decide a conditional write. In a
-    // linearizable keyspace terms prevent that, and the sender tries again.
+    // OVERLOADED keeps the sender from asking another primary to decide a conditional write. In a
+    // linearizable keyspace, leader terms prevent a second decision, so the sender may retry.
     const code = isLinearizable ? 'NOT_ENOUGH_REPLICAS' : 'OVERLOADED';
     return { lateMs, refusal: { kind: 'refused', code, why, fix: 'Send it again.' } };
   }
@@ -84,11 +84,11 @@ interface Lags {
 }
 
 /**
- * Measures how late a message of release 967a4e78 is, which carries the wall clock of its sender.
- * The difference between two clocks is the same for all messages of a sender. The fastest recent
- * message therefore gives the best estimate of it, and any excess over that is delay (as for
- * one-way delays in LEDBAT, RFC 6817).
- * When that wall clock steps back, the sender's messages seem late for up to two windows.
+ * Measures the delay of a message from release 967a4e78, which carries the wall clock of its
+ * sender. The difference between two clocks is the same for all messages of a sender. The fastest
+ * recent message therefore gives the best estimate of it, and any excess over that is delay (as for
+ * one-way delays in LEDBAT, RFC 6817). When that wall clock steps back, the sender's messages seem
+ * late for up to two windows.
  */
 export class LagMeter {
   readonly #lags = new Map<number, Lags>();
@@ -109,7 +109,7 @@ export class LagMeter {
   }
 
   /**
-   * Delay beyond that of the fastest recent message, in ms; 0 if nothing is known of the sender.
+   * Returns the delay beyond that of the fastest recent message, in ms; 0 for an unknown sender.
    */
   lateMs(sender: number, sentMs: number, nowMs: number): number {
     const known = this.#lags.get(sender);

@@ -10,7 +10,7 @@ const request = { kind: 'count-keys', keyspace, slots: Buffer.alloc(2_048) } as 
 const KEY = Buffer.from('k');
 const QUESTION = { request, budgetMs: 5, onAnswer() {} } as const;
 
-test('each member settles a question once, and the last one closes it', () => {
+test('each member settles a request once, and the last member closes it', () => {
   const table = new QuestionTable(7);
   const { id } = table.open([2, 5], QUESTION, 10);
   equal(table.settle(id, 3), undefined);
@@ -23,7 +23,7 @@ test('each member settles a question once, and the last one closes it', () => {
   deepEqual([table.size, table.list()], [0, []]);
 });
 
-test('an answer from a member behind a delegate counts as relayed', () => {
+test('a response from a member behind a delegate counts as relayed', () => {
   const table = new QuestionTable(0);
   const copy = { kind: 'store-copy', keyspace, slot: 0 as Slot, key: KEY, object: KEY } as const;
   const question = { ...QUESTION, request: copy };
@@ -34,7 +34,7 @@ test('an answer from a member behind a delegate counts as relayed', () => {
   equal(table.isRelayed(open.id, 2), false);
 });
 
-test('a question has a deadline, and a time for onSlow only if it was asked for', () => {
+test('a request has a deadline, and a time for onSlow only if it has slowAfterMs', () => {
   const table = new QuestionTable(0);
   const plain = table.open([1], QUESTION, 10);
   const hedged = table.open([1], { ...QUESTION, slowAfterMs: 3 }, 10);
@@ -42,7 +42,7 @@ test('a question has a deadline, and a time for onSlow only if it was asked for'
   deepEqual([hedged.deadlineMs, hedged.slowMs], [15, 13]);
 });
 
-test('ids wrap around and skip those of open questions', () => {
+test('ids wrap around and skip those of pending requests', () => {
   const table = new QuestionTable(0xfffffffe);
   const first = table.open([1], QUESTION, 0);
   equal(first.id, 0xffffffff);
@@ -56,7 +56,7 @@ test('ids wrap around and skip those of open questions', () => {
   deepEqual(table.list(), [first]);
 });
 
-test('a question has at least one member and at most one for each bit', () => {
+test('a request has at least one member and at most one for each bit', () => {
   const table = new QuestionTable(0);
   const members = Array.from({ length: COPIES_MAX }, (_, member) => member);
   const { id } = table.open(members, QUESTION, 0);

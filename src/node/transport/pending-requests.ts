@@ -1,6 +1,7 @@
-// The open questions of this node, by id. Ids are consecutive and questions last milliseconds, so
-// the id modulo the table size directly gives the slot of a question. A Map costs twice as much
-// here, because of the garbage that it leaves when entries are added and removed all the time.
+// The pending requests of this node to its peers, by id. Ids are consecutive and requests last
+// milliseconds, so the id modulo the table size directly gives the index of a request. A Map costs
+// twice as much here, because of the garbage that it leaves when entries are added and removed all
+// the time.
 
 import { assert } from '../../base/assert.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -13,19 +14,21 @@ export interface OpenQuestion {
   readonly id: number;
   readonly question: Question;
   readonly members: readonly MemberIndex[];
-  /** Bit i is set while members[i] has not answered. Never 0 for a question in the table. */
+  /** Bit i is set while members[i] has not responded. Never 0 for a request in the table. */
   waiting: number;
   readonly deadlineMs: number;
-  /** When to call onSlow; Infinity if it was called or is not wanted. */
+  /** The time at which to call onSlow; Infinity if it has been called or is not wanted. */
   slowMs: number;
-  /** Set while only the delegate was asked, which relays the question to the other members. */
+  /**
+   * Set while the request has been sent only to the delegate, which relays it to the other members.
+   */
   relay: Relaying | undefined;
 }
 
 export interface Relaying {
   readonly delegate: MemberIndex;
   readonly question: PassedQuestion;
-  /** When to ask the other members directly. */
+  /** The time at which to send the request to the other members directly. */
   readonly untilMs: number;
 }
 
@@ -34,7 +37,9 @@ export function isWaitingFor({ members, waiting }: OpenQuestion, member: MemberI
 }
 
 export class QuestionTable {
-  /** The length is a power of two, and at most half of the slots are in use. */
+  /**
+   * The table's entries. The length is a power of two, and at most half of the entries are in use.
+   */
   #slots = new Array<OpenQuestion | undefined>(SLOTS_MIN).fill(undefined);
   #size = 0;
   #lastId: number;
@@ -48,7 +53,10 @@ export class QuestionTable {
     return this.#size;
   }
 
-  /** Opens a question to 1 to COPIES_MAX distinct members. The array must not change afterwards. */
+  /**
+   * Adds a request to between 1 and COPIES_MAX distinct members. The array must not change
+   * afterwards.
+   */
   open(
     members: readonly MemberIndex[],
     question: Question,
@@ -73,7 +81,9 @@ export class QuestionTable {
     return open;
   }
 
-  /** Marks `member` as done, with or without an answer. Undefined if it was not waited for. */
+  /**
+   * Marks `member` as done, with or without a response. Returns undefined if it was not awaited.
+   */
   settle(id: number, member: MemberIndex): Question | undefined {
     const open = this.#slots[this.#slotOf(id)];
     if (open === undefined || open.id !== id) return undefined;
@@ -86,13 +96,13 @@ export class QuestionTable {
     return open.question;
   }
 
-  /** Whether `member` got question `id` through a delegate, and not from this node. */
+  /** Whether `member` received request `id` through a delegate, and not from this node. */
   isRelayed(id: number, member: MemberIndex): boolean {
     const open = this.#slots[this.#slotOf(id)];
     return open?.id === id && open.relay !== undefined && open.relay.delegate !== member;
   }
 
-  /** A copy, so that the table may change while the list is iterated. */
+  /** Returns a copy of the pending requests, so that the table may change during iteration. */
   list(): OpenQuestion[] {
     return this.#slots.filter((open) => open !== undefined);
   }

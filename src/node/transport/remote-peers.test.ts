@@ -26,7 +26,7 @@ test('messages that waited during our own pause are late', () => {
   assert.equal(meter.lateMs(SENDER, 31_000, resumedMs), resumedMs - 31_000 - 1);
 });
 
-test('a step back of the clock of the sender is forgotten after two windows', () => {
+test("a backward step of the sender's clock is forgotten after two windows", () => {
   const meter = new LagMeter();
   meter.note(SENDER, 0, 0);
   const stepMs = 3_600_000;
@@ -34,7 +34,7 @@ test('a step back of the clock of the sender is forgotten after two windows', ()
   assert.equal(meter.lateMs(SENDER, 25_500, 25_500 + stepMs), 0);
 });
 
-test('only the first of two equal requests counts, also after many others', () => {
+test('only the first of two equal requests counts, even after many others', () => {
   const deduplicator = new RequestDeduplicator();
   for (let id = 0; id < 100_000; id++) {
     assert.ok(deduplicator.isFirst(SENDER, id));

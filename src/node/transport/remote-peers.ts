@@ -1,9 +1,9 @@
-// Requests to other nodes over the network, and replies to theirs.
+// Sends requests to other nodes over the network, and replies to their requests.
 //
-// All messages for one node in one turn of the event loop leave in one frame (`Outbox`). A reply is
-// matched to its request by an id. A question without a reply is reported as lost: at once if the
-// connection breaks, otherwise when its time budget is spent. One sweep every SWEEP_MS checks the
-// budgets, which is cheaper than a timer for each question.
+// All messages for one node in one event-loop tick are sent in one frame (`Outbox`). A reply is
+// matched to its request by an id. A request without a reply is reported as lost: immediately if
+// the connection breaks, otherwise when its time budget is spent. One sweep every SWEEP_MS checks
+// the budgets, which is cheaper than a timer for each request.
 //
 // A request for several nodes of another data center crosses the slow link once: one of them, the
 // delegate, relays it to the others there (docs/replication.md).
@@ -64,12 +64,12 @@ import { UnknownMembers } from './unknown-members.ts';
 const SWEEP_MS = 20;
 
 /**
- * How long to wait for the replies to a relayed request before asking the members directly: this
- * multiple of the delegate's usual answer time, but at least RELAY_MS_MIN.
+ * How long to wait for the replies to a relayed request before contacting the members directly:
+ * this multiple of the delegate's typical response time, but at least RELAY_MS_MIN.
  */
 const RELAY_PATIENCE = 4;
 const RELAY_MS_MIN = 40;
-/** The same while the delegate's usual answer time is unknown. */
+/** The relay timeout while the delegate's typical response time is unknown. */
 const RELAY_MS_UNKNOWN = 400;
 
 const OTHER_CLUSTER =
@@ -83,15 +83,18 @@ export interface RemotePeersParts {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
   readonly clock: Clock;
-  /** A forwarded write that arrives later than this is refused: its sender has given up on it. */
+  /**
+   * A forwarded write that arrives later than this is rejected, because its sender has given up on
+   * it.
+   */
   readonly requestMs: number;
   readonly random: Random;
   readonly log: Log;
-  /** Its time goes with every frame, and follows that of the frames which arrive. */
+  /** The replica's hybrid time is sent with every frame, and advanced by the frames that arrive. */
   readonly replica: Pick<Replica, 'time' | 'observeTime'>;
 }
 
-/** What becomes of the messages of other nodes. */
+/** The handlers for messages from other nodes. */
 export interface Hearers {
   readonly responder: Pick<Responder, 'answer'>;
   readonly gossip: Pick<GossipAgent, 'hear'>;
@@ -103,10 +106,10 @@ export interface PeerCounters {
   framesSent: number;
   framesReceived: number;
   framesRefused: number;
-  /** Requests that carried the plain reads or writes of a turn. */
+  /** Number of requests that carried the fast-path reads or writes of one tick. */
   batchesSent: number;
   questionsLost: number;
-  /** Questions that were relayed and had to be asked directly after all. */
+  /** Number of relayed requests that had to be resent directly. */
   relaysRepeated: number;
   gossipBytesSent: number;
   gossipBytesReceived: number;
@@ -125,18 +128,20 @@ export class RemotePeers implements Peers, Receiver {
   };
   readonly #parts: RemotePeersParts;
   readonly #message = new ByteWriter(4096);
-  /** By member; created with the first message to it. */
+  /** The outbox of each member, created with the first message to it. */
   readonly #outboxes: Outbox[] = [];
   readonly #turnEnd: TurnEnd<MemberIndex>;
   readonly #questions: QuestionTable;
-  /** By member: the capabilities in its latest frame. A member that was not heard has no entry. */
+  /**
+   * The capabilities in each member's latest frame. A member that has sent no frame has no entry.
+   */
   readonly #capabilities: CapabilitySet[] = [];
   readonly #deduplicator = new RequestDeduplicator();
   readonly #lateWrites: LateWrites;
   readonly #silentPeers = new SilentPeers();
   readonly #unknownMembers: UnknownMembers;
   readonly #speaker: Speaker;
-  /** Undefined until open() is called. No frame arrives before. */
+  /** Undefined until open() is called. No frame arrives before that. */
   #hearers: Hearers | undefined;
   #endpoint: Endpoint | undefined;
   #isSweeping = false;
@@ -166,8 +171,8 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   /**
-   * Starts to listen, at `bind` if that differs from the address in the topology. Until then every
-   * question is lost. Rejects as Network.open.
+   * Starts listening, at `bind` if that differs from the address in the topology. Until then every
+   * request is lost. Rejects with the errors of Network.open.
    */
   async open(network: Network, hearers: Hearers, bind?: Address): Promise<void> {
     const { map } = this.#parts;
@@ -176,7 +181,7 @@ export class RemotePeers implements Peers, Receiver {
     this.#endpoint = await network.open(peerAddress, this, bind);
   }
 
-  /** Reports all open questions as lost. */
+  /** Reports all pending requests as lost and closes the endpoint. */
   async close(): Promise<void> {
     const endpoint = this.#endpoint;
     this.#endpoint = undefined;
@@ -207,7 +212,10 @@ export class RemotePeers implements Peers, Receiver {
     this.#sweepSoon();
   }
 
-  /** Frames of this node that come back are for another one, which had its address before. */
+  /**
+   * Handles a request to this node locally. It cannot use the network, because frames from this
+   * node that come back are dropped as meant for a previous owner of its address.
+   */
   #askSelf(id: number, request: Request): void {
     const { self } = this.#parts.map;
     queueMicrotask(() => {
@@ -264,7 +272,8 @@ export class RemotePeers implements Peers, Receiver {
     if (address === undefined || this.#endpoint === undefined) return;
     const nowMs = this.#parts.clock.monotonicMs();
     if (message.kind === 'digest') this.#silentPeers.call(this.#endpoint, to, address, nowMs);
-    // Every release must be able to read a digest: the member may have restarted with another one.
+    // Every release must be able to read a digest, because the member may have restarted with
+    // another.
     const receiver = message.kind === 'digest' ? undefined : this.#capabilities[to];
     const frame = this.#frameOf(
       { kind: 'gossip', questionId: exchange, gossip: message },
@@ -275,8 +284,8 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   /**
-   * Asks a node of another cluster for its topology. The frame has no UUID and epoch 0, so that
-   * node answers as it would answer a member with an empty directory, and learns nothing from it.
+   * Requests the topology from a node of another cluster. The frame has no UUID and epoch 0, so
+   * that node responds as it would to a member with an empty directory, and learns nothing from it.
    */
   requestForeignTopology(address: Address): void {
     const w = new ByteWriter();
@@ -286,7 +295,7 @@ export class RemotePeers implements Peers, Receiver {
     this.#endpoint?.send(address, w.view());
   }
 
-  /** A frame with this message alone, valid until the next message is written. */
+  /** Returns a frame with only this message, valid until the next message is written. */
   #frameOf(message: Message, receiver?: CapabilitySet): Buffer {
     const w = this.#message;
     w.clear();
@@ -296,7 +305,10 @@ export class RemotePeers implements Peers, Receiver {
     return w.view();
   }
 
-  /** If a frame turns out to be malformed, the messages before that point have taken effect. */
+  /**
+   * Handles a received frame. If it turns out to be malformed, its earlier messages have taken
+   * effect.
+   */
   onFrame(frame: Buffer, from: Sender): void {
     this.counters.framesReceived += 1;
     try {
@@ -317,7 +329,8 @@ export class RemotePeers implements Peers, Receiver {
       let isAnswer = false;
       while (r.left > 0) {
         if (!isCopied && !isBatchAt(frame, r.at)) {
-          // Keys and values are views of the frame, and may have to wait for the disk.
+          // Copy the frame, because keys and values are views of it and may have to wait for the
+          // disk.
           r = new ByteReader(Buffer.from(frame), r.at);
           isCopied = true;
         }
@@ -348,8 +361,9 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   /**
-   * The member that sent a frame; `unknown` if it has joined in a later epoch, `foreign` if it
-   * has this cluster's id but another UUID, undefined if the frame is refused for another reason.
+   * Returns the member that sent a frame: `unknown` if it joined in a later epoch, `foreign` if it
+   * has this cluster's id but another UUID, and undefined if the frame is rejected for another
+   * reason.
    */
   #memberOf(
     { sender, clusterTag, clusterUuid, epoch, capabilities }: FrameHeader,
@@ -362,7 +376,7 @@ export class RemotePeers implements Peers, Receiver {
       this.counters.framesRefused += 1;
       return 'foreign';
     }
-    // This node may have got the address that another one had.
+    // A frame from this node itself was meant for a node that previously had this address.
     if (isOfCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
     const isOld = map.epoch > 1 && !capabilities.has('decrees');
@@ -399,7 +413,7 @@ export class RemotePeers implements Peers, Receiver {
     const isWrite = 'sentMs' in request;
     const arrival = isWrite ? this.#lateWrites.judge(member, request, capabilities) : undefined;
     const lateMs = arrival?.lateMs ?? 0;
-    // Who has passed a request on does not wait for the reply.
+    // The reply to a relayed request goes to the original requester, not to the delegate.
     const asker = message.kind === 'relayed' ? map.memberNumbered(message.asker) : member;
     const refused =
       this.#refusal(member, request, epoch) ?? arrival?.refusal ?? this.#tooWeak(asker, request);
@@ -422,7 +436,10 @@ export class RemotePeers implements Peers, Receiver {
     }
   }
 
-  /** Asks the members that have not replied to a relayed question, which may never have got it. */
+  /**
+   * Resends a relayed request directly to the members that have not replied and may not have
+   * received it.
+   */
   #askDirectly(open: OpenQuestion): void {
     const { id, relay, members } = open;
     if (relay === undefined) return;
@@ -435,20 +452,21 @@ export class RemotePeers implements Peers, Receiver {
       if (!isWaitingFor(open, member)) continue;
       const isTaken = this.#message.length <= this.#messageBytesMax(member);
       if (isTaken && this.#parts.map.isAlive(member)) this.#say(member);
-      // Later: the question may ask a fallback at once, in the memory of this message.
+      // Settle later, because the callback may immediately send to a fallback and overwrite
+      // `#message`.
       else queueMicrotask(() => this.#settle(id, member, { kind: 'lost', wasSent: true }));
     }
   }
 
   /**
    * Whether the message proves that this node's own messages reach the member. The reply to a
-   * relayed question does not: the question came through the delegate.
+   * relayed request does not, because the request went through the delegate.
    */
   #isAnswer({ kind, questionId }: Message, member: MemberIndex): boolean {
     return kind === 'reply' && !this.#questions.isRelayed(questionId, member);
   }
 
-  /** Clears a member of suspicion. It takes a reply, since that shows that both directions work. */
+  /** Clears a member of suspicion. This requires a reply, which shows that both directions work. */
   #hear(member: MemberIndex): void {
     const { map, clock } = this.#parts;
     map.gossip.detector.answered(member, clock.monotonicMs());
@@ -466,20 +484,25 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   /**
-   * Refuses a copy of a slot that has moved away from this node: nobody would remove it again. From
-   * a node with a later topology it is taken, because this node is about to hold the slot.
+   * Returns the rejection for a request from a member with a different topology, if one is needed.
+   * A copy of a slot that has moved away from this node is rejected, because nobody would remove it
+   * again. From a node with a later topology it is accepted, because this node is about to hold the
+   * slot.
    *
-   * Refuses what a member sends that was away while slots moved, until it knows where they are.
+   * Requests from a member that was away while slots moved are rejected until it has the new
+   * topology.
    *
-   * Refuses to coordinate for a member that is more than an epoch ahead, and to tell one that is
-   * more than an epoch behind what is in a slot that this node gave up. A node with an empty disk
-   * may look for slots where they were long ago, and would find no key in them. A batch of reads is
-   * refused as a whole then: its keys are read one by one. So are lists and counts of keys.
+   * This node does not coordinate for a member that is more than one epoch ahead, and does not
+   * serve reads of a slot that it has given up to a member that is more than one epoch behind. A
+   * node with an empty disk may look for slots where they were long ago, and would find no keys in
+   * them. A batch of reads is then rejected as a whole, and its keys are read one by one. Key
+   * listings and counts are rejected too.
    *
-   * Refuses to be compared with a member that has another topology: each would leave out slots that
-   * only the other one takes for shared, and whoever rebuilds them would take them for complete.
+   * A digest comparison with a member that has another topology is rejected, because each side
+   * would omit slots that only the other considers shared, and a node rebuilding them would
+   * consider them complete.
    *
-   * Refuses the flush of a member with an earlier topology, which may leave out later members.
+   * A flush from a member with an earlier topology is rejected, because it may omit newer members.
    */
   #refusal(member: MemberIndex, request: Request, epoch: number): Reply | undefined {
     const { map } = this.#parts;
@@ -492,14 +515,17 @@ export class RemotePeers implements Peers, Receiver {
     const isRead = request.kind === 'read-version' || request.kind === 'read-object';
     const isCopy = request.kind === 'store-copy' || request.kind === 'store-together';
     if ((isCopy && epoch <= map.epoch) || (isRead && isFarBehind)) {
-      // The responder refuses what belongs to a keyspace that only the sender has.
+      // The responder rejects requests for a keyspace that only the sender has.
       const keyspace = map.topology.keyspaces.find(({ number }) => number === request.keyspace);
       if (keyspace && isStray(map, keyspace, request.slot)) return refusal(notHeld());
     }
     return undefined;
   }
 
-  /** Refuses what would get into a linearizable keyspace from a node where it is not one. */
+  /**
+   * Rejects writes to a linearizable keyspace from a node on which the keyspace is not
+   * linearizable.
+   */
   #tooWeak(asker: MemberIndex | undefined, request: Request): Reply | undefined {
     const { map } = this.#parts;
     if (!EVENTUAL_WRITES.has(request.kind) || !('keyspace' in request)) return undefined;
@@ -521,7 +547,7 @@ export class RemotePeers implements Peers, Receiver {
     return this.supports(member, 'long-frames') ? MESSAGE_BYTES_MAX : SHORT_MESSAGE_BYTES_MAX;
   }
 
-  /** A live member that does not accept a message of this size, if there is one. */
+  /** Returns a live member that does not accept a message of this size, if there is one. */
   tooSmallFor(bytes: number): MemberIndex | undefined {
     if (bytes <= SHORT_MESSAGE_BYTES_MAX) return undefined;
     const { map } = this.#parts;
@@ -588,7 +614,7 @@ export class RemotePeers implements Peers, Receiver {
     }
   }
 
-  /** Reports members that let a question time out to the failure detector. */
+  /** Reports to the failure detector the members that let a request time out. */
   #blame(open: OpenQuestion, nowMs: number): void {
     const { detector } = this.#parts.map.gossip;
     const askedMs = open.deadlineMs - open.question.budgetMs;
@@ -601,7 +627,7 @@ export class RemotePeers implements Peers, Receiver {
   }
 }
 
-/** Requests that are not about slots. */
+/** Requests that do not concern slots, and so are accepted from any member. */
 const TO_ALL: ReadonlySet<Request['kind']> = new Set([
   ...(['exchange-topology', 'prepare', 'accept', 'read-birth', 'ask-server'] as const),
   'read-clock',
@@ -619,7 +645,7 @@ const OF_MANY_KEYS: ReadonlySet<Request['kind']> = new Set([
   ...(['compare-many', 'read-many', 'list-slots', 'count-keys'] as const),
 ]);
 
-/** Requests that change what is in a keyspace without the leader of the slot. */
+/** Requests that change a keyspace without going through the leader of the slot. */
 const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
   ...(['store-copy', 'store-many', 'store-hint', 'store-together'] as const),
   ...(['store-hints', 'open-purge', 'begin-flush'] as const),
@@ -645,23 +671,27 @@ function tooLarge(bytes: number): Reply {
   return { kind: 'refused', code: 'VALUE_TOO_LARGE', why, fix };
 }
 
-/** Duplicates arrive within milliseconds of the original; this many writes take longer. */
+/**
+ * Minimum number of remembered ids. Duplicates arrive within milliseconds; this many writes take
+ * longer.
+ */
 const REMEMBERED_MIN = 32_768;
 
 /**
- * Remembers recent question ids, so that a write whose frame the network delivers twice is carried
- * out once. Ids start at a random number each time a node starts, so a restarted node does not
- * repeat old ones.
+ * Remembers recent request ids, so that a write whose frame the network delivers twice is executed
+ * once. Ids start at a random number each time a node starts, so a restarted node does not repeat
+ * old ids.
  */
 export class RequestDeduplicator {
   /**
-   * Sender and id in one number. When the later set is full, it takes the place of the earlier one:
-   * a set from which the first element is taken again and again must search longer and longer.
+   * Two generations of entries, each the sender and id in one number. When the later set is full,
+   * it replaces the earlier one, because repeatedly removing the first element of a Set gets ever
+   * slower.
    */
   #later = new Set<number>();
   #earlier = new Set<number>();
 
-  /** Whether question `id` (32 bits) of `sender` arrives for the first time. */
+  /** Whether request `id` (32 bits) from `sender` has arrived for the first time. */
   isFirst(sender: number, id: number): boolean {
     const name = sender * 2 ** 32 + id;
     if (this.#later.has(name) || this.#earlier.has(name)) return false;
@@ -676,17 +706,17 @@ export class RequestDeduplicator {
 
 /** Size at which a frame is sent early. Beyond it, sharing a frame saves nothing. */
 const FULL_BYTES = 64 * 1024;
-/** The memory of a larger frame is not kept for the next one. */
+/** The buffer of a frame larger than this is not reused for the next frame. */
 const KEPT_BYTES = 1024 * 1024;
 
 /** The longest message that add() accepts: a frame that is not full has room for one more. */
 export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
-/** The same for a node that accepts short frames only. */
+/** The longest message for a node that accepts only short frames. */
 export const SHORT_MESSAGE_BYTES_MAX = SHORT_FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
 
 /**
- * Collects the messages for one node during a turn of the event loop, in one frame. A large frame
- * is sent before the turn ends, so that it does not delay other messages.
+ * Collects the messages for one node during an event-loop tick into one frame. A large frame is
+ * sent before the tick ends, so that it does not delay other messages.
  */
 export class Outbox {
   readonly #speaker: Speaker;

@@ -7,8 +7,8 @@ import { SilentPeers } from './silent-peers.ts';
 const PEER = 'n2:9000' as Address;
 
 /**
- * Calls member 1 every 250 ms and records when a connection is replaced. Each new one opens at
- * once.
+ * Gossips with member 1 every 250 ms and records when a connection is replaced. New ones open
+ * instantly.
  */
 class Calls {
   readonly silent = new SilentPeers();
@@ -39,7 +39,7 @@ class Calls {
   }
 }
 
-test('connections to a member that answers are kept, however rarely it does', () => {
+test('connections to a member that responds are kept, however rarely it does', () => {
   const calls = new Calls();
   calls.until(60, (nowMs) => {
     if (nowMs % 4_000 === 0) calls.silent.answered(1, 'gossip');
@@ -70,7 +70,7 @@ test('connections to a silent member are replaced, at growing intervals', () => 
   );
 });
 
-test('a data connection alone is replaced if only it is silent', () => {
+test('only the data connection is replaced if only it is silent', () => {
   const calls = new Calls();
   calls.until(0);
   calls.silent.asked(1, 'data', 250);
@@ -78,7 +78,7 @@ test('a data connection alone is replaced if only it is silent', () => {
   deepEqual(calls.givenUp, ['data 5.25']);
 });
 
-test('after its own pause a node does not replace connections at once', () => {
+test('after its own pause a node does not replace connections immediately', () => {
   const calls = new Calls();
   calls.until(1);
   calls.pause(30);

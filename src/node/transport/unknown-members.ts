@@ -1,11 +1,11 @@
-// Frames of nodes that have joined the cluster without this node hearing of it. Usually a member
-// that it knows tells it within moments. But all of those may have left since: while this node was
-// down, or before it lost its disk and began again with the configured list. Then it asks the
-// unknown node for the topology.
+// Handles frames from nodes that have joined the cluster without this node learning of it. Usually
+// a known member delivers the new topology within moments. But all known members may have left
+// since, while this node was down or before it lost its disk and restarted with the configured
+// member list. In that case it requests the topology from the unknown node.
 //
-// If all members of this node are alive and none knows a later topology, they are a cluster of
-// their own, unless the caller proves the opposite with their UUID. A caller without that proof is
-// left to identity/foreign-clusters.ts.
+// If all members known to this node are alive and none has a later topology, they are a separate
+// cluster, unless the sender proves otherwise with their UUID. A sender without that proof is left
+// to identity/foreign-clusters.ts.
 
 import type { ByteReader } from '../../base/bytes.ts';
 import type { Address } from '../../base/ids.ts';
@@ -14,7 +14,7 @@ import { type FrameHeader, type Message, readMessage } from '../../protocol/wire
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 
-/** How long known members have to tell the topology, and an unknown one to answer. */
+/** How long known members have to deliver the topology, and an unknown member has to respond. */
 const PATIENCE_MS = 2_000;
 
 export interface UnknownMembersParts {
@@ -22,13 +22,16 @@ export interface UnknownMembersParts {
   readonly clock: Clock;
   readonly identity: ClusterIdentity;
   readonly send: (to: Address, message: Message) => void;
-  /** Throws as TopologyFollower.take(). */
+  /** Adopts a topology. Throws like TopologyFollower.take(). */
   readonly take: (topology: Buffer) => void;
 }
 
 export class UnknownMembers {
   readonly #parts: UnknownMembersParts;
-  /** The epoch in which this node heard an unknown member, and when it may ask one. */
+  /**
+   * The epoch in which an unknown member made contact, and when the topology may be requested from
+   * one.
+   */
   #heard = { epoch: 0, dueMs: 0, hasAsked: false };
 
   constructor(parts: UnknownMembersParts) {
@@ -36,8 +39,8 @@ export class UnknownMembers {
   }
 
   /**
-   * `messages` is the rest of a frame with a later epoch. Returns false, without reading them, if
-   * the sender belongs to another cluster. Throws BAD_BYTES, and as `take`.
+   * Handles `messages`, the rest of a frame with a later epoch. Returns false, without reading
+   * them, if the sender belongs to another cluster. Throws BAD_BYTES and the errors of `take`.
    */
   hear({ clusterUuid }: FrameHeader, messages: ByteReader, from: Sender): boolean {
     const { clock, identity, map, send, take } = this.#parts;

@@ -1,4 +1,4 @@
-// What the reads, the writes and the linearizable requests of the fast path share on one node.
+// The dependencies shared by a node's fast-path reads, writes and linearizable requests.
 
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';

@@ -1,5 +1,6 @@
-// Answers the batches of other nodes: many copies to be stored, or many versions to be compared.
-// The usual items need no object of their own. For the others, the answer waits or names them.
+// Handles batches from other nodes: copies to store or versions to compare. Ordinary items are
+// processed without allocating an object. For the remaining items, the reply either waits or lists
+// them.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -21,7 +22,7 @@ export class BatchResponder {
   readonly #copies: PlainCopies;
   readonly #store: (request: StoreRequest) => MaybePromise<Reply>;
 
-  /** `store` answers the request to store a single copy. */
+  /** `store` handles a request to store a single copy. */
   constructor(context: ReplicationContext, store: (request: StoreRequest) => MaybePromise<Reply>) {
     this.#context = context;
     this.#copies = new PlainCopies(context, context.replica);
@@ -37,7 +38,7 @@ export class BatchResponder {
     let single: Promise<OtherCopy | undefined>[] | undefined;
     while (reader.next()) {
       const { key, value, index } = reader;
-      // The sender may know a later topology, by which this node is about to hold the slot.
+      // The sender may have a newer topology, in which this node is about to hold the slot.
       if (!view.isChanging && isStray(view, configured, key.slot)) throw notHeld();
       const sequence = rebuild.isRebuilding(key) ? 0 : this.#copies.merge(key, value);
       if (sequence > 0) {
@@ -45,11 +46,12 @@ export class BatchResponder {
         continue;
       }
       single ??= [];
-      // Copied, because the frame is used again while these may wait for the disk.
+      // Copy the key and object, because the frame buffer is reused while the write waits for the
+      // disk.
       const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
       const object = Buffer.from(value.view());
       const storing = this.#storeOne(index, { kind: 'store-copy', ...at, object });
-      // It is awaited below, but not if a later item is refused.
+      // Prevents an unhandled rejection: the promise is not awaited if a later item is rejected.
       storing.catch(() => undefined);
       single.push(storing);
     }
@@ -59,8 +61,8 @@ export class BatchResponder {
   }
 
   /**
-   * Names the items whose versions differ from those here, or that this node cannot compare now.
-   * The copies that are on the disk are read concurrently.
+   * Lists the items whose versions differ from the local versions, or that this node cannot compare
+   * at the moment. Copies on disk are read concurrently.
    */
   compareMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
     const { rebuild, view } = this.#context;
@@ -74,7 +76,8 @@ export class BatchResponder {
         addResult(compared, index, sequence);
         continue;
       }
-      // Copied, because the frame is used again while these wait for the disk.
+      // Copy the key and version, because the frame buffer is reused while the read waits for the
+      // disk.
       const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
       const reading = this.#compareOnDisk(at, Buffer.from(value.view()));
       (reads ??= []).push(reading.then((each) => addResult(compared, index, each)));
@@ -84,7 +87,8 @@ export class BatchResponder {
   }
 
   /**
-   * As PlainCopies.compare(). A copy that cannot be read differs, and the repeated read says why.
+   * Like PlainCopies.compare(), for a copy on disk. An unreadable copy counts as differing, and the
+   * retried read reports the error.
    */
   async #compareOnDisk(at: KeyAt, version: Buffer): Promise<number> {
     const { engine, rebuild } = this.#context;
@@ -127,8 +131,9 @@ export class BatchResponder {
 }
 
 /**
- * Whether the slot has moved away from this node. A copy that comes late must not be kept, because
- * nobody would remove it again. Until all nodes know of the move, some still count on this one.
+ * Whether the slot has moved away from this node. A late copy must then not be stored, because
+ * nothing would ever remove it. Until all nodes know of the migration, some still rely on this
+ * node.
  */
 export function isStray(view: ClusterView, keyspace: Keyspace, slot: Slot): boolean {
   return view.epoch > 1 && view.isSettled && !view.holders(keyspace, slot).includes(view.self);
@@ -142,9 +147,12 @@ export function notHeld(): KvorumError {
 const ALL_STORED: Reply = { kind: 'stored-many', others: [] };
 
 interface Compared {
-  /** Indexes of items. */
+  /** Indexes of the items whose versions differ. */
   readonly differing: number[];
-  /** Sequence of the latest copy that was equal. It must be durable before the reply leaves. */
+  /**
+   * Sequence number of the latest matching copy. That copy must be durable before the reply is
+   * sent.
+   */
   lastSequence: number;
 }
 

@@ -1,6 +1,7 @@
 // Decides when batches are sent: at the end of the event-loop tick, unless earlier batches of the
-// keyspace are still in flight. Then the next batches wait and grow. All batches of a keyspace
-// leave together, whatever their replica sets, so that each peer gets one request for all of them.
+// keyspace are still in flight, in which case the next batches wait and grow. All batches of a
+// keyspace are sent together, regardless of their replica sets, so that each peer receives one
+// request for all of them.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
@@ -10,27 +11,32 @@ import type { KeepBatch } from './keep-batch.ts';
 import { MergedRequests } from './merged-requests.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
 
-/** The filling batches of one replica set. */
+/** The batches that are being filled for one replica set. */
 export interface BatchQueue {
   gets: GetBatch | undefined;
-  /** Of a linearizable keyspace all are of the second kind, of others none. */
+  /**
+   * The pending write batch: always a KeepBatch in a linearizable keyspace, otherwise a PutBatch.
+   */
   puts: PutBatch | KeepBatch | undefined;
   readonly window: SendWindow;
 }
 
-/** A batch for another coordinator. It leaves with the batches of this node, in the same frames. */
+/**
+ * A batch forwarded to another coordinator. It is sent in the same frames as this node's own
+ * batches.
+ */
 export interface ForwardedRequests {
   send(): void;
 }
 
-/** The batches of one keyspace that are in flight, and those that wait for them. */
+/** The in-flight batches of one keyspace, and the batches queued behind them. */
 export class SendWindow {
-  /** Number of requests in batches that were sent and are not over. */
+  /** Number of read requests in batches that were sent and have not finished. */
   getsInFlight = 0;
   putsInFlight = 0;
-  /** Number of batches of puts that were sent, and that the log of this node is writing. */
+  /** Number of sent put batches that the local commit log is still writing. */
   logging = 0;
-  /** Sets that have a filling batch. */
+  /** The queues of the replica sets that have an unsent batch. */
   readonly queues = new Set<BatchQueue>();
   readonly forwardedGets: ForwardedRequests[] = [];
   readonly forwardedPuts: ForwardedRequests[] = [];
@@ -43,21 +49,24 @@ export class SendWindow {
 }
 
 /**
- * If so many requests are in flight, the next batch waits for their end, and grows. This is group
- * commit for messages: each frame and each sync then serves many requests. With few clients, no
- * batch has to wait.
+ * Number of in-flight requests at which the next batch waits for them to finish, and grows
+ * meanwhile. This is group commit for messages: each frame and each sync then serves many requests.
+ * With few clients, no batch has to wait.
  *
- * Puts also wait while the log of this node writes those before them. They would not be durable
- * here any earlier, and when the log is done, this node answers the others too: then questions and
- * answers leave in the same frames. A frame and what follows from it cost as much as ten puts.
+ * Puts also wait while the local commit log writes earlier puts. They would not be durable locally
+ * any sooner, and when the log write finishes, this node also responds to its peers, so requests
+ * and responses share frames. Sending and processing a frame costs as much as ten puts.
  */
 const IN_FLIGHT_MAX = 8;
 /**
- * So many reads leave without waiting for the end of the turn. Another node then compares them
- * while this one goes on with the next ones. Puts would gain nothing, and cost more syncs.
+ * Number of reads at which a batch is sent before the end of the tick, so that a peer compares them
+ * while this node processes the next reads. Sending puts early would gain nothing and cost more
+ * syncs.
  */
 const EARLY_GETS = 128;
-/** A batch waits no longer than this, in milliseconds: a member may have stopped. */
+/**
+ * Maximum time that a batch is held back, in milliseconds, in case a member has stopped responding.
+ */
 const HELD_MS_MAX = 5;
 
 export class BatchScheduler {
@@ -66,11 +75,11 @@ export class BatchScheduler {
   readonly #clock: Clock;
   readonly #requests: MergedRequests;
   readonly #onTickEnd: () => void;
-  /** By keyspace. */
+  /** Maps a keyspace to its send window. */
   readonly #windows = new Map<KeyspaceNumber, SendWindow>();
-  /** Windows with batches that may leave at the end of this tick. */
+  /** Windows with batches that may be sent at the end of this tick. */
   #due: SendWindow[] = [];
-  /** Batches that take no more requests, in the order in which they are sent. */
+  /** Batches that accept no more requests, in send order. */
   #full: (GetBatch | PutBatch | KeepBatch)[] = [];
   #isTickEndAwaited = false;
 
@@ -87,13 +96,16 @@ export class BatchScheduler {
     return window;
   }
 
-  /** Records that a batch of `count` reads is over, which makes room for the next batches. */
+  /** Records that a batch of `count` reads has finished, which makes room for the next batches. */
   endGets({ window }: Pick<BatchQueue, 'window'>, count: number): void {
     window.getsInFlight -= count;
     if (!window.isEmpty) this.#markDue(window);
   }
 
-  /** Sends the next puts when those of a batch with `count` requests make room. */
+  /**
+   * Returns a listener for a put batch of `count` requests. It schedules the next puts when that
+   * batch is logged or finished.
+   */
   listenerOf({ window }: BatchQueue, count: () => number): PutListener {
     return {
       onLogged: () => {
@@ -113,15 +125,15 @@ export class BatchScheduler {
     this.#markDue(set.window);
   }
 
-  /** The same for a batch that is forwarded. */
+  /** Sends a forwarded batch at the end of the tick, or when there is room. */
   forwardLater(window: SendWindow, batch: ForwardedRequests, isReadOnly: boolean): void {
     (isReadOnly ? window.forwardedGets : window.forwardedPuts).push(batch);
     this.#markDue(window);
   }
 
   /**
-   * Sends the reads of the set if they are many, unless they have seen a put that is not sent.
-   * Returns whether it did.
+   * Sends the set's reads immediately if there are many, unless they observed a put that has not
+   * been sent. Returns whether the reads were sent.
    */
   maybeSendEarly(set: BatchQueue): boolean {
     const { gets, puts } = set;
@@ -134,7 +146,10 @@ export class BatchScheduler {
     return true;
   }
 
-  /** Has the batches of the set sent at the end of the tick, however many are in flight. */
+  /**
+   * Closes the set's batches, so that they are sent at the end of the tick regardless of how many
+   * are in flight.
+   */
   close(set: BatchQueue): void {
     const { gets, puts } = set;
     if (puts !== undefined) this.#full.push(puts);
@@ -188,8 +203,8 @@ export class BatchScheduler {
   }
 
   /**
-   * Puts go first, and a get that has seen a put which is held back takes it along: a replica that
-   * has the puts has the versions that the gets ask for.
+   * Sends puts before gets, so that replicas already have the versions that the gets compare. If a
+   * get observed a put that is being held back, the put is sent with it.
    */
   #send(window: SendWindow, isForced: boolean): void {
     const queues = [...window.queues];
@@ -243,7 +258,10 @@ function notePutsSent(window: SendWindow, count: number): void {
   if (count > 0) window.logging += 1;
 }
 
-/** A batch is begun for the first put of a tick, which may turn out to be none for a batch. */
+/**
+ * A batch can be empty because it is created for the first put of a tick, which may turn out not to
+ * be batchable.
+ */
 function sendUnlessEmpty(batch: GetBatch | PutBatch | KeepBatch, via: MergedRequests): void {
   if (batch.count > 0) batch.send(via);
   else batch.items.release();

@@ -1,6 +1,6 @@
-// Single reads and writes that travel in batches with the plain requests of other clients, for
-// callers that want an outcome for each. Each costs a promise, which is still a tenth of a request
-// of its own.
+// Sends single reads and writes in the same batches as other clients' fast-path requests, for
+// callers that need an outcome per request. Each request costs a promise, but still only a tenth as
+// much as an unbatched request.
 
 import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -25,23 +25,23 @@ interface Waiting {
   readonly promise: PromiseWithResolvers<GetOutcome | WriteOutcome>;
 }
 
-/** Longer keys and values are better off alone: they fill a batch. */
+/** Longer keys and values are sent unbatched, because they would fill a batch. */
 const PART_BYTES_MAX = 16 * 1024;
 
-/** The arguments of the present request. Nobody keeps them. */
+/** Reusable spans for the arguments of the current request. No callee retains them. */
 const keySpan = new ByteSpan();
 const valueSpan = new PlainValue();
 
 export class BatchedRequests implements ExpectedAnswers {
   readonly mayForward = true;
   readonly isForwarded = false;
-  /** How many bytes all values that are read may have from here on. */
+  /** Remaining byte budget for the values that are read. */
   valueBytesMax: number;
   readonly #plain: PlainRequests;
   readonly #keyspace: KeyspaceNumber;
   readonly #waiting = new Map<number, Waiting>();
   #count = 0;
-  /** The answer to the last request. */
+  /** The outcome of the most recent request. */
   #last: MaybePromise<GetOutcome | WriteOutcome> | undefined;
 
   constructor(
@@ -54,7 +54,10 @@ export class BatchedRequests implements ExpectedAnswers {
     this.#keyspace = keyspace;
   }
 
-  /** Undefined if no batch takes the request. Throws and rejects as Coordinator.get does. */
+  /**
+   * Reads a key in a batch. Returns undefined if no batch accepts the request. Throws and rejects
+   * like Coordinator.get.
+   */
   get(key: Buffer): MaybePromise<GetOutcome> | undefined {
     if (key.length > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
@@ -62,7 +65,10 @@ export class BatchedRequests implements ExpectedAnswers {
     return this.#last as MaybePromise<GetOutcome>;
   }
 
-  /** The same for a write of a value, which gets the default expiry unless a time is given. */
+  /**
+   * Writes a value in a batch, with the default expiry unless `expiresAt` is given. Returns
+   * undefined if no batch accepts the request.
+   */
   put(key: Buffer, value: Buffer, expiresAt = 0): Promise<WriteOutcome> | undefined {
     if (Math.max(key.length, value.length) > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
@@ -72,7 +78,7 @@ export class BatchedRequests implements ExpectedAnswers {
     return this.#last as Promise<WriteOutcome>;
   }
 
-  /** The same for a delete. */
+  /** Deletes a key in a batch. Returns undefined if no batch accepts the request. */
   delete(key: Buffer): Promise<WriteOutcome> | undefined {
     if (key.length > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
@@ -80,12 +86,15 @@ export class BatchedRequests implements ExpectedAnswers {
     return this.#last as Promise<WriteOutcome>;
   }
 
-  /** Reads in a batch, if necessary after waiting for the disk, and otherwise by `alone`. */
+  /** Reads in a batch, after loading the key from disk if necessary. Falls back to `unbatched`. */
   getOr(key: Buffer, alone: () => MaybePromise<GetOutcome>): MaybePromise<GetOutcome> {
     return this.get(key) ?? this.#retryAfterLoad(key, () => this.get(key), alone);
   }
 
-  /** The same for a change without a condition. Batches take puts and deletes. */
+  /**
+   * Applies an unconditional change in a batch, or falls back to `unbatched`. Batches support only
+   * puts and deletes.
+   */
   writeOr(
     key: Buffer,
     change: Change,

@@ -1,10 +1,11 @@
-// Reads keys of which this node holds no copy, without a second coordinator. R primaries of a key
-// are asked at once: one for its copy, the others for their versions (read-responder.ts). Each peer
-// gets one request for all keys of a tick, so a read takes one round trip and few frames.
+// Reads keys of which this node holds no replica, without a second coordinator. R primaries of a
+// key are queried concurrently: one for its copy, the others for their versions
+// (read-responder.ts). Each peer receives one request for all keys of a tick, so a read takes one
+// round trip and few frames.
 //
-// If the versions are equal, the copy is the answer of a quorum read, and nothing needs a repair.
-// In every other case, and if an answer is late, the read is forwarded to a primary, which
-// coordinates it (forwarded-batch.ts). The first answer counts.
+// If the versions are equal, the copy is the result of a quorum read and no repair is needed.
+// Otherwise, or if a response is late, the read is forwarded to a primary, which coordinates it
+// (forwarded-batch.ts). The first result wins.
 
 import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -23,7 +24,9 @@ import type { BatchDependencies } from './batch-dependencies.ts';
 import type { ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
 
-/** Lets a primary coordinate the read, if possible another primary than `failed`. */
+/**
+ * Forwards the read to a primary for coordination, if possible to a primary other than `failed`.
+ */
 export type Forward = (
   rules: Rules,
   request: ForwardedRequest,
@@ -31,20 +34,23 @@ export type Forward = (
   failed: MemberIndex,
 ) => void;
 
-/** The primaries that are asked for a key. The first one is asked for the value. */
+/** The primaries that are queried for a key. The first primary returns the value. */
 export interface Readers {
   readonly members: readonly MemberIndex[];
   readonly receipt: Receipt;
 }
 
-/** The answers to one read so far. */
+/** The responses received so far for one read. */
 export class DirectRead {
   readonly request: ForwardedRequest;
   readonly readers: Readers;
-  /** Number of answers that are missing. */
+  /** Number of outstanding responses. */
   missing: number;
   isForwarded = false;
-  /** The entry with the value, or until that arrives the first entry; a part of its reply. */
+  /**
+   * The reply buffer that holds the entry with the value or, until that arrives, the first entry
+   * received.
+   */
   bytes: Buffer | undefined;
   from = 0;
   length = 0;
@@ -56,7 +62,9 @@ export class DirectRead {
     this.missing = readers.members.length;
   }
 
-  /** Adds the answer of `member`. Returns false if its version differs from earlier ones. */
+  /**
+   * Adds the response of `member`. Returns false if its version differs from the earlier responses.
+   */
   add(member: MemberIndex, { content, versionLength }: EntryReader): boolean {
     const { bytes, from } = this;
     if (bytes !== undefined) {
@@ -82,11 +90,11 @@ export interface DirectBatchOptions {
   readonly forward: Forward;
 }
 
-/** Used for one read at a time. */
+/** Scratch objects, reused for one read at a time. */
 const copy = new PlainObject();
 const encodedContext = new ByteSpan();
 
-/** The reads of one tick for which one member is asked. */
+/** The reads of one tick that are sent to one member. */
 export class DirectBatch implements Question, PendingRead {
   readonly startMs: number;
   readonly budgetMs: number;
@@ -119,7 +127,7 @@ export class DirectBatch implements Question, PendingRead {
     this.#reads.push(read);
   }
 
-  /** Called once. */
+  /** Sends the batch. Must be called only once. */
   send(): void {
     const { context, coordinator } = this.#dependencies;
     const { member, rules } = this.#options;
@@ -171,12 +179,15 @@ export class DirectBatch implements Question, PendingRead {
     return { kind: 'read-many', keyspace, items: this.#items.view() };
   }
 
-  /** Ends the reads that have all answers, and marks the items that agree. Throws BAD_BYTES. */
+  /**
+   * Completes the reads that have all their responses, and marks the items whose versions match.
+   * Throws BAD_BYTES.
+   */
   #addEntries(entries: Buffer, agreed: Uint8Array): void {
     const { context, meters } = this.#dependencies;
     const wallMs = context.view.wallMs();
     const entry = new EntryReader(entries);
-    // Reads that began together are metered together.
+    // Reads that started at the same time are metered together.
     const run = { found: 0, missing: 0, startMs: 0 };
     const endRun = () => {
       meters.gets.end('found', run.found, 0, run.startMs);
@@ -218,7 +229,7 @@ export class DirectBatch implements Question, PendingRead {
   }
 }
 
-/** Undefined if the object is malformed. Throws BAD_BYTES. */
+/** Returns the outcome of the read, or undefined if the object is malformed. Throws BAD_BYTES. */
 function outcomeOf(
   read: DirectRead,
   wallMs: number,

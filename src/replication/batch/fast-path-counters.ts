@@ -1,22 +1,22 @@
-// Counts how the fast path handles the plain requests of this node's clients.
+// Counts how the fast path handles the requests of this node's clients.
 
-/** Why a plain request runs alone, through the coordinator. */
+/** The reason why a fast-path request runs unbatched, through the coordinator. */
 export type UnbatchedReason =
   /** The keyspace has a merge function, or a consistency level that batches do not support. */
   | 'keyspace'
-  /** Admission control has no permit for it. */
+  /** Admission control has no permit for the request. */
   | 'overload'
-  /** Too few replicas take batches, or the client must be redirected. */
+  /** Too few replicas support batches, or the client must be redirected. */
   | 'replicas'
-  /** The local copy is unusual or busy, or an earlier write of the key must end first. */
+  /** The local copy is unusual or busy, or an earlier write of the key must finish first. */
   | 'key'
-  /** It left its batch, because the replicas differed or did not answer. */
+  /** The request left its batch because the replicas differed or did not respond. */
   | 'replies'
-  /** It left its batch, because the node to which it was forwarded did not execute it. */
+  /** The request left its batch because the node to which it was forwarded did not execute it. */
   | 'forwarding';
 
 export interface FastPathCounters {
-  /** Requests that joined a batch: of this node, or one that was forwarded to a primary. */
+  /** Number of requests that joined a local batch or a batch forwarded to a primary. */
   readonly batched: Record<'local' | 'forwarded', number>;
   readonly unbatched: Record<UnbatchedReason, number>;
 }

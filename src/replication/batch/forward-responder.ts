@@ -1,10 +1,12 @@
-// Coordinates a batch of plain requests that another node has forwarded (forwarded-batch.ts). They
-// join the batches of this node's own clients. The reply leaves when every result is final.
+// Coordinates a batch of fast-path requests forwarded by another node (forwarded-batch.ts). The
+// requests join the batches of this node's own clients. The reply is sent when every result is
+// final.
 //
-// A request that the fast path declines is reported as not executed, and its sender repeats it
-// alone. So are all later requests of its slot if it is a put, because they must not overtake it.
-// If a request is declined because its copy is on the disk, the copies of all remaining requests
-// are read concurrently, and the batch continues with that request.
+// A request that the fast path declines is reported as not executed, and its sender retries it
+// unbatched. If the declined request is a put, all later requests for its slot are reported as not
+// executed too, because they must not overtake it. If a request is declined because its copy is on
+// disk, the copies of all remaining requests are loaded concurrently, and the batch resumes at that
+// request.
 
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -32,7 +34,9 @@ import {
 import type { KeySpan } from '../../storage/engine.ts';
 import type { Admission } from '../load/admission.ts';
 
-/** As PlainRequests, for keys that this node coordinates. It never forwards a request. */
+/**
+ * Like PlainRequests, but only for keys that this node coordinates: it never forwards a request.
+ */
 export interface LocalRequests {
   get(key: KeySpan, answers: ExpectedAnswers): boolean;
   put(key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean;
@@ -40,22 +44,25 @@ export interface LocalRequests {
   load(key: KeySpan): Promise<void> | undefined;
 }
 
-/** Reads of values that would make the reply longer than this are not executed. */
+/** Maximum reply size. Reads whose values would exceed it are not executed. */
 const REPLY_BYTES_MAX = 1024 * 1024;
-/** Small enough for the buffer pool of Node.js. */
+/** Initial size of the result buffer, small enough for the Node.js buffer pool. */
 const FIRST_BYTES = 2048;
 
-/** The value of the current put. No request keeps it. */
+/** Reusable holder for the value of the current put. No request retains it. */
 const putValue = new PlainValue();
 
-/** Throws BAD_BYTES or OVERLOADED before it executes any request. */
+/**
+ * Coordinates a forwarded batch. Throws BAD_BYTES or OVERLOADED only before executing any request.
+ */
 export function coordinateMany(
   local: LocalRequests,
   admission: Admission,
   request: ItemsRequest,
 ): MaybePromise<CoordinatedMany> {
   const bytes = countWrittenBytes(request);
-  // The requests cannot wait, so they are admitted together. Each then takes a permit of its own.
+  // The requests cannot be queued, so they are admitted together. Each request then acquires its
+  // own permit.
   admission.enter(bytes > 0 ? 'write' : 'read', bytes);
   admission.leave(bytes);
   return executeAll(local, request);
@@ -74,7 +81,7 @@ function executeAll(
       if (operation !== undefined && !blocked?.has(key.slot)) {
         if (execute(local, operation, reader, results)) continue;
         if (mayLoad && local.load(key) !== undefined) {
-          // Copied, because the frame is used again during the wait.
+          // Copy the remaining items, because the frame buffer is reused during the wait.
           const rest = Buffer.from(reader.fromPresent());
           const loading = loadAll(local, new ItemReader(keyspace, rest));
           return loading.then(() => executeFrom(new ItemReader(keyspace, rest), false));
@@ -94,7 +101,7 @@ function loadAll(local: LocalRequests, reader: ItemReader): Promise<unknown> {
   return Promise.all(loads);
 }
 
-/** Throws BAD_BYTES. */
+/** Returns the total size of the batch's write items. Throws BAD_BYTES. */
 function countWrittenBytes({ keyspace, items }: ItemsRequest): number {
   const reader = new ItemReader(keyspace, items);
   let bytes = 0;
@@ -115,19 +122,22 @@ function execute(
     return local.put(key, readPutItem(value, putValue), results);
   } catch (error) {
     if (results.count !== before) throw error;
-    // The disk may be full, for example. The sender repeats the request and gets the reason.
+    // The disk may be full, for example. The sender retries the request unbatched and then receives
+    // the error.
     return false;
   }
 }
 
-/** Collects the results of one forwarded batch. An answer has the index of its item. */
+/**
+ * Collects the results of one forwarded batch. Each result is numbered by the index of its item.
+ */
 class ForwardedResults implements ExpectedAnswers {
   readonly mayForward = false;
   readonly isForwarded = true;
   count = 0;
   readonly #results = new ByteWriter(FIRST_BYTES);
   readonly #receipts: Receipt[] = [];
-  /** Whether the request is a write, by index. */
+  /** Whether each request is a write, by item index. */
   readonly #isWrite: boolean[] = [];
   readonly #corrected: number[] = [];
   readonly #corrections: (GetOutcome | WriteOutcome | undefined)[] = [];
@@ -176,7 +186,7 @@ class ForwardedResults implements ExpectedAnswers {
     this.confirm();
   }
 
-  /** Call this after the last request. */
+  /** Returns the reply once every result is final. Call this after the last request. */
   whenFinal(): MaybePromise<CoordinatedMany> {
     if (this.#open === 0) return this.#reply();
     return new Promise((resolve) => {
@@ -186,7 +196,7 @@ class ForwardedResults implements ExpectedAnswers {
 
   #correctionOf(answer: number, outcome: GetOutcome | WriteOutcome | Failure) {
     if (outcome.kind === 'failed') {
-      // The write is in the local log already, so it must not be repeated.
+      // The write is already in the local commit log, so it must not be retried.
       const unknown = { kind: 'indeterminate', got: 0, needed: 1 } as const;
       return this.#isWrite[answer] ? unknown : undefined;
     }

@@ -1,6 +1,7 @@
-// Chooses the primary that coordinates a forwarded plain request, and those that answer a direct
-// read. All slots share one ranking of the members, so the requests of a tick go to as few nodes as
-// possible. The ranking begins after this node, which spreads the load of different nodes.
+// Chooses the primary that coordinates a forwarded fast-path request, and the primaries that serve
+// a direct read. All slots share one ranking of the members, so the requests of a tick go to as few
+// nodes as possible. The ranking starts at the member after this node, which spreads the load from
+// different nodes.
 
 import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -15,7 +16,7 @@ const REMOTE = 1;
 const IMPAIRED = 2;
 const UNUSABLE = Number.POSITIVE_INFINITY;
 
-/** What is known about a member in one tick. */
+/** A member's ranks and status, cached for one tick. */
 interface Standing {
   tick: number;
   readRank: number;
@@ -28,12 +29,15 @@ export class ForwardRoutes {
   readonly #dependencies: BatchDependencies;
   readonly #context: ReplicationContext;
   readonly #hedger: Hedger;
-  /** By member. */
+  /** The cached status of each member, by member index. */
   readonly #standings: Standing[] = [];
-  /** Rules last for one epoch. The number has the members as its digits. */
+  /**
+   * Caches reader sets per Rules object, which lasts for one epoch. The inner key encodes the
+   * members as the digits of a number.
+   */
   readonly #readers = new WeakMap<Rules, Map<number, Readers>>();
   readonly #chosen: MemberIndex[] = [];
-  /** A late member that the last choice passed over; undefined if there was none. */
+  /** A late member that the most recent choice skipped; undefined if none was skipped. */
   avoided: MemberIndex | undefined;
 
   constructor(dependencies: BatchDependencies) {
@@ -42,7 +46,10 @@ export class ForwardRoutes {
     this.#hedger = dependencies.coordinator.forwardHedger;
   }
 
-  /** The best primary of the slot apart from `excluded`; undefined if none takes a batch. */
+  /**
+   * Returns the best primary of the slot other than `excluded`, or undefined if no primary accepts
+   * batches.
+   */
   choose(
     rules: Rules,
     slot: Slot,
@@ -55,7 +62,7 @@ export class ForwardRoutes {
     this.avoided = undefined;
     for (const member of view.primaries(view.keyspace(rules.keyspace.number, slot), slot)) {
       const standing = this.#standingOf(member);
-      // `local-quorum` means the data center of the node that the client asked.
+      // `local-quorum` refers to the data center of the node that received the client's request.
       if (member === excluded || (standing.isRemote && rules.dependsOnHome)) continue;
       if (standing.isLate && !standing.isRemote) this.avoided = member;
       const rank = isWrite ? standing.writeRank : standing.readRank;
@@ -67,7 +74,7 @@ export class ForwardRoutes {
     return best;
   }
 
-  /** The best R primaries in this data center; undefined if there are fewer. */
+  /** Returns the best R primaries in this data center, or undefined if there are fewer than R. */
   chooseReaders(rules: Rules, slot: Slot): Readers | undefined {
     const { view } = this.#context;
     const keyspace = view.keyspace(rules.keyspace.number, slot);
@@ -77,7 +84,7 @@ export class ForwardRoutes {
     let name = 0;
     let lastRank = -1;
     this.avoided = undefined;
-    // Ranks are distinct, and the lists are so short that selection is the fastest sort.
+    // Selection sort is fastest here because the lists are very short. Ranks are distinct.
     for (let count = 0; count < rules.r; count++) {
       let bestRank = UNUSABLE;
       for (const member of primaries) {
@@ -96,7 +103,7 @@ export class ForwardRoutes {
     return Number.isSafeInteger(name) ? this.#readersNamed(rules, name) : undefined;
   }
 
-  /** The members in `#chosen`, with the receipt that their reads share. */
+  /** Returns the members in `#chosen`, with the receipt that their reads share. */
   #readersNamed(rules: Rules, name: number): Readers {
     const { view } = this.#context;
     const known = this.#readers.get(rules) ?? new Map<number, Readers>();
@@ -110,7 +117,10 @@ export class ForwardRoutes {
     return readers;
   }
 
-  /** The other node that leads the slot; undefined if it takes no batch, or the slot moves. */
+  /**
+   * Returns the remote leader of the slot, or undefined if the leader does not accept batches or
+   * the slot is migrating.
+   */
   leaderOf(rules: Rules, slot: Slot): MemberIndex | undefined {
     const { view } = this.#context;
     const keyspace = view.keyspace(rules.keyspace.number, slot);
@@ -120,7 +130,7 @@ export class ForwardRoutes {
     return writeRank === UNUSABLE || (isRemote && rules.dependsOnHome) ? undefined : leader;
   }
 
-  /** Whether the member is still a primary of the slot that takes batches. */
+  /** Whether the member is still a primary of the slot and accepts batches. */
   isUsable({ keyspace }: Rules, slot: Slot, member: MemberIndex): boolean {
     const { view } = this.#context;
     if (!view.primaries(view.keyspace(keyspace.number, slot), slot).includes(member)) return false;

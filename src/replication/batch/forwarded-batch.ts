@@ -1,10 +1,10 @@
-// Plain requests that travel in one message to a primary of their keys, which coordinates them
-// (forward-responder.ts).
+// A batch of fast-path requests sent in one message to a primary of their keys, which coordinates
+// them (forward-responder.ts).
 //
-// A request that was certainly not executed is repeated alone, through the coordinator of this
-// node. A put that may have arrived is never repeated, because a second coordinator would give it a
-// second dot: its outcome is indeterminate. A batch of reads is hedged like a single read, with
-// batches to other primaries, and the first answer to each read counts.
+// A request that was certainly not executed is retried unbatched, through this node's coordinator.
+// A put that may have arrived is never retried, because a second coordinator would give it a second
+// dot; its outcome is indeterminate. A batch of reads is hedged like a single read, with batches to
+// other primaries, and the first response to each read wins.
 
 import { KvorumError } from '../../base/errors.ts';
 import { type HybridTime, tick } from '../../causality/hybrid-clock.ts';
@@ -30,30 +30,36 @@ import type { Rules } from './replica-sets.ts';
 
 type Outcome = GetOutcome | WriteOutcome | Failure;
 
-/** A request of a client. A read may be in several batches. */
+/** A client request in a forwarded batch. A read may be in several batches. */
 export interface ForwardedRequest {
   readonly answers: ExpectedAnswers;
-  /** Its number in `answers`. */
+  /** The request's number in `answers`. */
   readonly answer: number;
   readonly isWrite: boolean;
   /** Length of the value of a put. */
   readonly bytes: number;
-  /** Identifies the client and the slot, if the request keeps its order (plain-forwarder.ts). */
+  /** Identifies the client and the slot, if the request must stay in order (plain-forwarder.ts). */
   readonly lane: number | undefined;
-  /** When the first batch of the request began, by the monotonic clock. */
+  /** The monotonic time at which the request's first batch was created. */
   readonly startMs: number;
-  /** `hedged`: a second batch has it. `alone`: the coordinator of this node repeats it. */
+  /**
+   * `hedged`: the request is also in a second batch. `alone`: this node's coordinator is retrying
+   * it unbatched.
+   */
   state: 'batched' | 'hedged' | 'alone' | 'ended';
 }
 
 export interface ForwardedBatchOptions {
   readonly rules: Rules;
   readonly member: MemberIndex;
-  /** Whether it has only reads that need not follow a write. */
+  /** Whether the batch contains only reads that need not be ordered after a write. */
   readonly isReadOnly: boolean;
-  /** Adds a read to a batch for another primary than `member`. Returns false if there is none. */
+  /**
+   * Adds a read to a batch for a primary other than `member`. Returns false if there is no such
+   * primary.
+   */
   reroute(batch: ForwardedBatch, request: ForwardedRequest, key: KeySpan): boolean;
-  /** Called for a batch that is not read-only when all its requests have ended. */
+  /** Called when all requests of a batch that is not read-only have finished. */
   onOver(batch: ForwardedBatch): void;
 }
 
@@ -66,10 +72,13 @@ export class ForwardedBatch implements Question, PendingRead {
   budgetMs = 0;
   slowAfterMs: number | undefined;
   lateAtMs = 0;
-  /** Requests that must follow those of this batch. It is sent when they have all ended. */
+  /**
+   * The batch that must follow this batch. It is sent when all requests of this batch have
+   * finished.
+   */
   successor: ForwardedBatch | undefined;
   isSent = false;
-  /** Whether the member has answered or is lost. */
+  /** Whether the member has responded or the request was lost. */
   isOver = false;
   readonly #dependencies: BatchDependencies;
   readonly #epoch: number;
@@ -87,12 +96,12 @@ export class ForwardedBatch implements Question, PendingRead {
   }
 
   get hasRoom(): boolean {
-    // Requests of two topologies are metered apart: see Admission.countEarlier().
+    // Requests from different epochs are metered separately: see Admission.countEarlier().
     const isCurrent = this.#epoch === this.#dependencies.context.view.epoch;
     return !this.isSent && isCurrent && this.items.length < BATCH_BYTES_MAX;
   }
 
-  /** Called once. */
+  /** Sends the batch. Must be called only once. */
   send(): void {
     const { context, coordinator } = this.#dependencies;
     const { isReadOnly, member } = this.options;
@@ -119,7 +128,7 @@ export class ForwardedBatch implements Question, PendingRead {
   onAnswer(member: MemberIndex, answer: Answer): void {
     const { coordinator } = this.#dependencies;
     this.isOver = true;
-    // The member has restarted, or the batch came too late.
+    // The member has restarted, or the batch arrived too late.
     if (answer.kind === 'clock') coordinator.leaderClocks.forget(member);
     if (this.options.isReadOnly) this.#measure(answer);
     const outcomes = this.#outcomesIn(answer);
@@ -154,7 +163,10 @@ export class ForwardedBatch implements Question, PendingRead {
     else times.answered(member, context.clock.monotonicMs() - this.#sentMs, this.#wasHedged);
   }
 
-  /** Undefined unless the answer has an outcome, or its absence, for each request. */
+  /**
+   * Decodes the outcomes. Returns undefined unless the response has one entry (possibly empty) per
+   * request.
+   */
   #outcomesIn(answer: Answer): readonly (GetOutcome | WriteOutcome | undefined)[] | undefined {
     if (answer.kind !== 'coordinated-many') return undefined;
     try {
@@ -166,7 +178,9 @@ export class ForwardedBatch implements Question, PendingRead {
     }
   }
 
-  /** Ends the requests that have a final outcome. Returns the number of the others. */
+  /**
+   * Completes the requests that have a final outcome. Returns the number of unfinished requests.
+   */
   #endAll(outcomes: readonly (GetOutcome | WriteOutcome | undefined)[]): number {
     const { requests } = this;
     let unfinished = 0;
@@ -210,8 +224,9 @@ export class ForwardedBatch implements Question, PendingRead {
   }
 
   /**
-   * Repeats the open reads. `elsewhere`: in a batch to another primary, or alone if a read has been
-   * in two batches. `hedge`: the same, but such a read keeps waiting.
+   * Retries the pending reads. `elsewhere`: in a batch to another primary, or unbatched if the read
+   * has already been in two batches. `hedge`: like `elsewhere`, but a read that has been in two
+   * batches keeps waiting.
    */
   #repeatReads(how: 'hedge' | 'elsewhere' | 'alone'): void {
     const reader = this.#read();
@@ -225,7 +240,7 @@ export class ForwardedBatch implements Question, PendingRead {
     }
   }
 
-  /** Repeats the open requests alone, those of each lane one after the other. */
+  /** Retries the pending requests unbatched, sequentially within each lane. */
   async #repeatInOrder(mayBeExecuted: boolean): Promise<void> {
     const lanes = new Map<number | undefined, Promise<void>>();
     const deletes: Promise<void>[] = [];
@@ -248,7 +263,9 @@ export class ForwardedBatch implements Question, PendingRead {
     this.#finish();
   }
 
-  /** Copies the current item, and returns a function that repeats it alone and never rejects. */
+  /**
+   * Copies the current item, and returns a function that retries it unbatched and never rejects.
+   */
   #prepareRepeat(
     request: ForwardedRequest,
     item: ItemReader,
@@ -288,17 +305,17 @@ export class ForwardedBatch implements Question, PendingRead {
   }
 }
 
-/** The change of a put or a delete, in memory of its own. */
+/** Decodes the change of a put or delete into its own memory. */
 function changeIn({ value }: ItemReader): Change {
   if (readOperation(value) === 'delete') return { kind: 'delete' };
   const put = readPutItem(value, new PlainValue());
   return { kind: 'put', value: Buffer.from(put.view()), expiresAt: put.expiresAt };
 }
 
-/** Whether the member may have executed the requests of a batch that got no outcomes. */
+/** Whether the member may have executed the requests of a batch that returned no outcomes. */
 function mayBeExecuted(answer: Answer): boolean {
   if (answer.kind === 'lost') return answer.wasSent;
-  // These refusals come before the first request is executed.
+  // These rejections occur before the first request is executed.
   if (answer.kind === 'refused')
     return !['NOT_ENOUGH_REPLICAS', 'OVERLOADED'].includes(answer.code);
   return answer.kind !== 'clock';

@@ -1,7 +1,7 @@
-// The plain reads of one turn of the event loop whose keys have the same primaries. This node has
-// read its own copies, and asks R − 1 other primaries which of their versions differ. Usually none
-// does, and the expected answers hold. A key whose versions differ is read again by the
-// coordinator, alone, and so are all keys if too few members answer.
+// A batch of the fast-path reads from one event-loop tick whose keys have the same primaries. This
+// node has read its local copies, and asks R − 1 other primaries which of their versions differ.
+// Usually none differs, and the prepared replies are confirmed. The coordinator reads a key again
+// individually if its versions differ, and reads all keys again if too few members respond.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type BatchItems, ItemReader } from '../../protocol/batch-items.ts';
@@ -29,15 +29,18 @@ export interface GetBatchParts {
 
 export interface GetTerms {
   readonly keyspace: Keyspace;
-  /** The other primaries, in the order in which they are asked. */
+  /** The other primaries, in the order in which they are contacted. */
   readonly others: readonly MemberIndex[];
-  /** How many of them must answer. */
+  /** Number of other primaries that must respond. */
   readonly needed: number;
-  /** What they are asked: whether they have the same versions, or whether this node still leads. */
+  /**
+   * The request kind: whether the primaries have the same versions, or whether this node is still
+   * the leader.
+   */
   readonly question: 'compare-many' | 'confirm-many';
 }
 
-/** Names the members that have confirmed the copies of this node, and this node. */
+/** A receipt that names this node and the members that have confirmed its local copies. */
 export class ReadReceipt implements Receipt {
   readonly fallbacks = [];
   readonly durability: Durability;
@@ -69,19 +72,28 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   readonly #parts: GetBatchParts;
   readonly #terms: GetTerms;
   readonly #startMs: number;
-  /** The answers to the clients, and their numbers there, by index of the item. */
+  /**
+   * For each item index, the client's pending replies and the number of the item's reply among
+   * them.
+   */
   readonly #answers: ExpectedAnswers[] = [];
   readonly #numbers: number[] = [];
-  /** The same of the reigns, if this node answers as the leader of the slots. */
+  /**
+   * For each item index, the leadership under which the item was read, if this node responds as the
+   * slot leader.
+   */
   readonly #reigns: Reign[] = [];
   #missing = 0;
-  /** Sequence of the latest copy that was read. It must be durable before clients see it. */
+  /**
+   * Sequence number of the latest copy that was read. That copy must be durable before clients see
+   * it.
+   */
   #sequence = 0;
   #isOwnDurable = true;
   #asked = 0;
   #answered = 0;
   #hedge: MemberIndex | undefined;
-  /** Items that the coordinator reads again. */
+  /** Indexes of the items that the coordinator reads again individually. */
   #strays: Set<number> | undefined;
   #isOver = false;
 
@@ -116,7 +128,10 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     return this.#sequence;
   }
 
-  /** Adds the last item. `sequence` is that of the copy, 0 if there is none. */
+  /**
+   * Registers the item that was just appended. `sequence` is the sequence number of the copy, or 0
+   * if there is no copy.
+   */
   add(sequence: number, answers: ExpectedAnswers, number: number, isMissing: boolean): void {
     if (sequence > this.#sequence) this.#sequence = sequence;
     if (isMissing && !answers.isForwarded) this.#missing += 1;
@@ -124,13 +139,16 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     this.#numbers.push(number);
   }
 
-  /** The same for a copy that the leader of the slot has read; enough others have it durably. */
+  /**
+   * Registers an item that this node has read as the slot leader. Enough other replicas already
+   * store its copy durably.
+   */
   addLed(reign: Reign, answers: ExpectedAnswers, number: number, isMissing: boolean): void {
     this.#reigns.push(reign);
     this.add(0, answers, number, isMissing);
   }
 
-  /** Asks other primaries. Called once. */
+  /** Sends the batch to other primaries. Called once. */
   send(via: MergedRequests): void {
     const { keyspace, needed, question: kind } = this.#terms;
     const { replica } = this.#parts.context;
@@ -170,7 +188,10 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     return true;
   }
 
-  /** The local disk is slow: other replicas may have durable copies. */
+  /**
+   * Retries all reads individually because the local disk is slow. Other replicas may have durable
+   * copies.
+   */
   giveUp(): void {
     if (!this.#isOver) this.#strayAll();
   }
@@ -193,7 +214,9 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     );
   }
 
-  /** Asks the next member that was not asked yet; false if there is none. */
+  /**
+   * Sends the batch to the next member that has not been contacted. Returns false if none is left.
+   */
   #askNext(via?: MergedRequests): boolean {
     const { context, coordinator } = this.#parts;
     const { hedger } = coordinator.reader;
@@ -227,7 +250,8 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
       answers.confirm(this.#numbers[index] as number);
     }
     const own = count - (strays?.size ?? 0) - forwarded;
-    // Few differ as a rule: how many of them were missing is not worth an exact account.
+    // Usually few items differ, so counting exactly how many of them were missing keys is not
+    // worthwhile.
     const missing = Math.min(this.#missing, own);
     this.items.release();
     this.#parts.meter.end('missing', missing, 0, this.#startMs);
@@ -235,7 +259,7 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     this.#parts.meter.end('forwarded', forwarded, 0, this.#startMs);
   }
 
-  /** Reads again what was read under a reign that has ended since. */
+  /** Retries the reads that were made under a leadership that has since ended. */
   #strayEnded(): void {
     const { reigns } = this.#parts.coordinator;
     const ended: number[] = [];
@@ -252,7 +276,7 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
     this.items.release();
   }
 
-  /** Lets the coordinator read these items again, unless it does already. */
+  /** Has the coordinator read these items again individually, unless it is already doing so. */
   #stray(indexes: Iterable<number>): void {
     const strays = this.#strays ?? new Set<number>();
     const wanted = new Set(indexes);

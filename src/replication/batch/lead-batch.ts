@@ -1,7 +1,7 @@
-// The plain requests of one turn of the event loop in slots of a linearizable keyspace that another
-// node leads. They travel to it in one question, and it carries them out in batches of its own.
-// What it does not take there is sent again, alone: nothing has happened to it. A put is never sent
-// again when it may have arrived.
+// A batch of the fast-path requests from one event-loop tick for slots of a linearizable keyspace
+// that another node leads. They are sent to the leader in one message, and the leader executes them
+// in its own batches. A request that the leader does not accept has had no effect, and is sent
+// again individually. A put is never sent again if it may have arrived.
 //
 //   item  key │ nothing for a get │ f64 expiry, value for a put
 
@@ -28,10 +28,10 @@ import { nameOf } from './open-puts.ts';
 import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
 import type { BatchMeter } from './put-batch.ts';
 
-/** A read without an answer is sent again after this time, in milliseconds. */
+/** A read that has no response is sent again after this many milliseconds. */
 const READ_MS = 1_000;
 const EXPIRY_BYTES = 8;
-/** The leader leaves out values that would make its answer longer than this. */
+/** The leader omits values that would make its response longer than this limit. */
 const ANSWER_BYTES_MAX = 1024 * 1024;
 
 const SETTLED = Promise.resolve();
@@ -41,14 +41,16 @@ export interface LeadParts {
   readonly coordinator: Coordinator;
   readonly gets: BatchMeter<GetOutcome['kind']>;
   readonly puts: BatchMeter<WriteOutcome['kind']>;
-  /** Keys with a put that was forwarded and has no outcome. No other request may overtake it. */
+  /**
+   * Keys with a forwarded put that has no outcome yet. No other request may overtake such a put.
+   */
   readonly openPuts: Set<string>;
 }
 
 export interface LeadTerms {
   readonly keyspace: KeyspaceNumber;
   readonly leader: MemberIndex;
-  /** See Sent. */
+  /** The send time on the leader's clock (see Sent). */
   readonly sentMs: number;
 }
 
@@ -66,7 +68,10 @@ interface Forwarded {
 export class LeadBatch implements Question {
   readonly items = BatchItems.take();
   readonly slowAfterMs = READ_MS;
-  /** What a client does not find when it was told that nobody knows must never happen. */
+  /**
+   * The batch waits for its full timeout, because an indeterminate write that a client's later read
+   * does not find must never take effect.
+   */
   readonly isPatient = true;
   readonly budgetMs: number;
   request: Request;
@@ -106,7 +111,7 @@ export class LeadBatch implements Question {
     this.#requests.push({ answers, answer, put, bytes: length, isOpen: true });
   }
 
-  /** Asks the leader. Called once, at the end of the turn. */
+  /** Sends the batch to the leader. Called once, at the end of the event-loop tick. */
   send(): void {
     this.request = this.#whole();
     this.#parts.context.peers.ask([this.#terms.leader], this);
@@ -146,7 +151,10 @@ export class LeadBatch implements Question {
     return { kind: 'lead-many', keyspace, sentMs, items: this.items.view() };
   }
 
-  /** Lets the coordinator find out who leads the slot. */
+  /**
+   * Sends a request again individually through the coordinator, which finds the current slot
+   * leader.
+   */
   async #sendAgain(request: Forwarded, item: ItemReader): Promise<void> {
     request.isOpen = false;
     const { keyspace } = this.#terms;
@@ -166,7 +174,10 @@ export class LeadBatch implements Question {
     this.#end(request, outcome, true);
   }
 
-  /** `isCounted`: the leader has not counted the request in its metrics. */
+  /**
+   * Completes a request. `isCounted` means that this node counts it in its metrics, because the
+   * leader has not.
+   */
   #end(request: Forwarded, outcome: Outcome, isCounted: boolean): void {
     const { context, gets, openPuts, puts } = this.#parts;
     const { answer, answers, bytes, put } = request;
@@ -182,20 +193,24 @@ export class LeadBatch implements Question {
   }
 }
 
-/** Whether puts without an outcome may have been carried out. */
+/** Whether puts without an outcome may have been executed. */
 function mayBeDone(answer: Answer): boolean {
-  // One that was too long to be sent, for example, comes after the puts.
+  // Other rejections, such as for a response that was too long to send, can occur after the puts
+  // were executed.
   if (answer.kind === 'refused') return answer.code !== 'NOT_ENOUGH_REPLICAS';
   return answer.kind === 'lost' && answer.wasSent;
 }
 
-/** Nothing more is heard of a write that another node has carried out. */
+/**
+ * Marks the receipt as settled, because no further acknowledgements arrive for a write that another
+ * node executed.
+ */
 function completed(outcome: GetOutcome | RemoteWriteOutcome): GetOutcome | WriteOutcome {
   if (outcome.kind !== 'ok') return outcome;
   return { ...outcome, receipt: { ...outcome.receipt, settled: SETTLED } };
 }
 
-/** Carries out what another node has forwarded. */
+/** Executes a batch that another node has forwarded to this leader. */
 export async function leadMany(
   led: PlainRequests,
   { items, keyspace }: ItemsRequest,
@@ -207,7 +222,7 @@ export async function leadMany(
   return { kind: 'led-many', outcomes: await Promise.all(outcomes) };
 }
 
-/** Undefined if it was not done. */
+/** Executes one forwarded request. Returns undefined if it was not executed. */
 function lead(
   batched: BatchedRequests,
   reader: ItemReader,
@@ -221,12 +236,12 @@ function lead(
     const read = batched.get(key);
     return read instanceof Promise ? read.catch(() => undefined) : read;
   } catch {
-    // The node that forwarded it asks again, alone, and hears why.
+    // The forwarding node sends the request again individually and then receives the error.
     return undefined;
   }
 }
 
-/** The value of a put, as a view, and when it expires. */
+/** Decodes a put item into a view of its value and its expiry time. */
 function putIn({ value }: ItemReader): { readonly expiresAt: number; readonly value: Buffer } {
   const bytes = value.view();
   return { expiresAt: bytes.readDoubleBE(0), value: bytes.subarray(EXPIRY_BYTES) };

@@ -1,4 +1,4 @@
-// Plain requests in linearizable keyspaces. The leader of the slot serves them in batches
+// Handles fast-path requests in linearizable keyspaces. The slot leader serves them in batches
 // (get-batch.ts, keep-batch.ts); other nodes forward them to the leader (lead-batch.ts).
 
 import type { NodeId } from '../../base/ids.ts';
@@ -16,18 +16,18 @@ import { nameOf } from './open-puts.ts';
 import type { PlainReads } from './plain-reads.ts';
 import type { ReplicaSet, Rules } from './replica-sets.ts';
 
-/** Numbers of keyspaces have one byte. */
+/** A keyspace number fits in one byte. */
 const KEYSPACES_MAX = 256;
-/** What goes with the key of a read in a linearizable keyspace. */
+/** Size of the term that accompanies the key of a read in a linearizable keyspace. */
 const TERM_BYTES = 4;
 
 export class LinearizableRequests {
   readonly #dependencies: BatchDependencies;
   readonly #reads: PlainReads;
   readonly #forwardParts: LeadParts;
-  /** Requests for the leaders of other slots, by keyspace and leader. */
+  /** Batches for the leaders of other slots, indexed by keyspace and leader. */
   readonly #forwards = new Map<number, LeadBatch>();
-  /** This node, alone in a list. */
+  /** Cached list that contains only this node's id. */
   #self: readonly NodeId[] | undefined;
 
   constructor(dependencies: BatchDependencies, reads: PlainReads) {
@@ -37,7 +37,7 @@ export class LinearizableRequests {
     this.#forwardParts = { context, coordinator, ...meters, openPuts: new Set() };
   }
 
-  /** As PlainRequests.get(). */
+  /** Implements PlainRequests.get() for linearizable keyspaces. */
   get(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
     if (this.#isForwarded(key)) return false;
     if (this.getLed(rules, key, answers)) return true;
@@ -46,7 +46,7 @@ export class LinearizableRequests {
     return forward !== undefined;
   }
 
-  /** As PlainRequests.put(). */
+  /** Implements PlainRequests.put() for linearizable keyspaces. */
   put(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
     if (this.#isForwarded(key)) return false;
     if (this.putLed(rules, key, value, answers)) return true;
@@ -66,8 +66,8 @@ export class LinearizableRequests {
   }
 
   /**
-   * The batch for the leader of the slot. Undefined if that is this node, if it could not take the
-   * request into a batch of its own, or if its clock is not known yet.
+   * Returns the batch for the slot leader. Returns undefined if this node is the leader, if the
+   * leader could not batch the request, or if the leader's clock is not known yet.
    */
   #forwardTo({ keyspace }: Rules, { slot }: KeySpan): LeadBatch | undefined {
     const { context, coordinator, scheduler } = this.#dependencies;
@@ -90,7 +90,7 @@ export class LinearizableRequests {
     return forward;
   }
 
-  /** As get(), for a key in a linearizable keyspace whose slot this node leads. */
+  /** Like get(), but only for a key whose slot this node leads. */
   getLed(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
     const { keyspace } = rules;
     const { context, coordinator, copies, meters, scheduler, sets } = this.#dependencies;
@@ -109,7 +109,7 @@ export class LinearizableRequests {
     if (!reign.isCurrent(isKnown ? copy : undefined, view.wallMs())) return false;
     if (isKnown && copy.valueLength > answers.valueBytesMax) return false;
     if (isKnown) copies.show();
-    // Whether it has expired was decided above, and a second look at the clock could say otherwise.
+    // Expiry was decided above. Reading the clock again could give a different result.
     const isFound = isKnown && !copy.isTombstone;
     const batch = set.gets ?? this.#reads.beginBatch(set, needed);
     meters.gets.begin(0);
@@ -123,7 +123,7 @@ export class LinearizableRequests {
     return true;
   }
 
-  /** As put(), likewise. */
+  /** Like put(), but only for a key whose slot this node leads. */
   putLed(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
     const { keyspace } = rules;
     const { context, coordinator, copies, meters, scheduler, sets } = this.#dependencies;
@@ -142,7 +142,7 @@ export class LinearizableRequests {
     return true;
   }
 
-  /** The receipt of a read that the leader of a slot answers from its own copy. */
+  /** Returns the receipt of a read that the slot leader serves from its local copy. */
   #ledReceipt({ durability }: Keyspace, token: number | undefined): Receipt {
     const { view } = this.#dependencies.context;
     this.#self ??= [view.nodeId(view.self)];

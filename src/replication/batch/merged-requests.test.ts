@@ -46,7 +46,7 @@ function mergeAll(...batches: (readonly [number[], ReturnType<typeof createBatch
   return sent;
 }
 
-test('each peer gets one request, and each batch its part of the reply', () => {
+test('each peer gets one request, and each batch gets its part of the response', () => {
   const [first, second] = [createBatch('store-many', 'ab'), createBatch('store-many', 'cde')];
   const sent = mergeAll([[1, 2], first], [[2, 3], second]);
   deepEqual(
@@ -59,7 +59,7 @@ test('each peer gets one request, and each batch its part of the reply', () => {
   deepEqual(second.answers, [{ kind: 'stored-many', others: others(2, 0) }]);
 });
 
-test('the same holds for versions that differ, and every batch learns of a lost peer', () => {
+test('comparison responses are split too, and every batch is notified of a lost peer', () => {
   const [first, second] = [createBatch('compare-many', 'ab'), createBatch('compare-many', 'cd')];
   const sent = mergeAll([[1, 2], first], [[1, 2], second]);
   const lost = { kind: 'lost', wasSent: true } as const;
@@ -69,7 +69,7 @@ test('the same holds for versions that differ, and every batch learns of a lost 
   deepEqual(second.answers, [{ kind: 'compared-many', differing: [0] }, lost]);
 });
 
-test('a full request takes no more batches', () => {
+test('a full request accepts no more batches', () => {
   const batches = [...'abc'].map((key) => createBatch('store-many', key, BATCH_BYTES_MAX / 2));
   const sent = mergeAll(...batches.map((batch): [number[], typeof batch] => [[1], batch]));
   equal(sent.map(({ keys }) => keys).join(), 'ab,c');

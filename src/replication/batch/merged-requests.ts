@@ -1,6 +1,7 @@
-// Merges the batches that leave together into one request for each peer. With more nodes than
-// copies, a peer is a replica of many sets, and the batch of each set has only a few items. One
-// request costs the peer one reply and one wait for its log. Each batch gets its part of the reply.
+// Merges the batches that are sent together into one request per peer. With more nodes than
+// replicas, a peer belongs to many replica sets, and the batch of each set has only a few items. A
+// merged request costs the peer only one response and one wait for its log. Each batch gets its
+// part of the response.
 
 import { assert } from '../../base/assert.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -8,7 +9,7 @@ import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/batch-items.ts'
 import type { Answer, Asking, Question } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages.ts';
 
-/** A question whose request has these items. */
+/** An outgoing request that carries a batch of items. */
 export interface BatchQuestion extends Question {
   readonly items: BatchItems;
 }
@@ -17,14 +18,17 @@ type MergedRequest = Extract<Request, { kind: 'store-many' | 'compare-many' }>;
 
 export class MergedRequests {
   readonly #peers: Asking;
-  /** By member. Undefined outside merge(). */
+  /** Maps each member to its merged request. Undefined outside merge(). */
   #merging: Map<MemberIndex, MergedQuestion> | undefined;
 
   constructor(peers: Asking) {
     this.#peers = peers;
   }
 
-  /** Merges the requests that `send` makes with ask(). They must have one kind and keyspace. */
+  /**
+   * Merges the requests that `send` makes with ask(). They must all have the same kind and
+   * keyspace.
+   */
   merge(send: () => void): void {
     const merging = new Map<MemberIndex, MergedQuestion>();
     this.#merging = merging;
@@ -36,7 +40,7 @@ export class MergedRequests {
     for (const [member, merged] of merging) this.#peers.ask([member], merged.seal());
   }
 
-  /** As Peers.ask(). The items must not change before the question has its answers. */
+  /** Like Peers.ask(). The items must not change until all responses have arrived. */
   ask(members: readonly MemberIndex[], question: BatchQuestion): void {
     const { request } = question;
     const merging = this.#merging;
@@ -63,11 +67,11 @@ class MergedQuestion implements Question {
   request: MergedRequest;
   budgetMs = Number.POSITIVE_INFINITY;
   slowAfterMs = Number.POSITIVE_INFINITY;
-  /** Size of all items. */
+  /** Total size of all items in bytes. */
   length = 0;
   readonly #questions: Question[] = [];
   readonly #parts: Buffer[] = [];
-  /** For each question, the index that follows its last item. */
+  /** For each merged batch, the index that follows its last item. */
   readonly #ends: number[] = [];
 
   constructor(first: MergedRequest) {
@@ -106,7 +110,10 @@ class MergedQuestion implements Question {
   }
 }
 
-/** The answer for the items from `from` to before `end`, numbered from 0. */
+/**
+ * Returns the part of the response for the items from `from` up to but excluding `end`, renumbered
+ * from 0.
+ */
 function sliceAnswer(answer: Answer, from: number, end: number): Answer {
   if (answer.kind === 'stored-many' && answer.others.length > 0) {
     const own = answer.others.filter(({ index }) => index >= from && index < end);

@@ -1,9 +1,9 @@
-// The plain puts of this node that still wait for other replicas. A client may send several puts of
-// one key without waiting, and the last one must stand. So if a put leaves its batch, because a
-// replica knew of other writes or is lost, only the last open put of that key becomes a write of
-// its own, which may be repeated. It replaces the earlier ones, and they share its outcome. Until
-// that is known, the batches take no request for the key. A put also shares the outcome of a later
-// one that has overtaken it.
+// Tracks this node's fast-path puts that are still waiting for other replicas. A client may
+// pipeline several puts of one key, and the last put must win. So if a put leaves its batch,
+// because a replica knew of other writes or is unreachable, only the last pending put of that key
+// continues as an individual write, which may be repeated. That write replaces the earlier puts,
+// and they share its outcome. Until the outcome is known, batches accept no request for the key. A
+// put also shares the outcome of a later put that has overtaken it.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
@@ -11,7 +11,7 @@ import type { PlainObject } from '../../causality/plain-object.ts';
 import type { WriteOutcome } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 
-/** What this file needs of a PutBatch. */
+/** The part of PutBatch that OpenPuts uses. */
 export interface OpenBatch {
   readonly firstDot: Dot;
   readonly firstSequence: number;
@@ -20,27 +20,27 @@ export interface OpenBatch {
   whenOver(): Promise<void>;
 }
 
-/** A put that has its outcome while earlier ones are open. */
+/** A put that has finished while earlier puts are still pending. */
 interface Overtaking {
   readonly dot: Dot;
   readonly outcome: Promise<WriteOutcome>;
 }
 
 export class OpenPuts {
-  /** In the order in which they were begun. */
+  /** The pending batches, in the order in which they were started. */
   readonly #batches = new Set<OpenBatch>();
-  /** The outcomes of the puts that have left their batches, by key. */
+  /** Maps a key to the outcome of its put that has left its batch. */
   readonly #resumed = new Map<string, Promise<WriteOutcome>>();
-  /** The last one of each key, in the order in which they ended. */
+  /** The last overtaking put of each key, in order of completion. */
   readonly #overtaking = new Map<string, Overtaking>();
 
-  /** By slot, the sequence of its latest put in any keyspace. */
+  /** For each slot, the sequence number of its latest put in any keyspace. */
   readonly #lastSequences = new Float64Array(SLOT_COUNT);
 
-  /** Dot of the first of all open puts. */
+  /** Dot of the oldest pending put. */
   #firstDot: Dot | undefined;
 
-  /** To be called with the first put of the batch. */
+  /** Registers a batch. Must be called when the batch gets its first put. */
   add(batch: OpenBatch): void {
     this.#batches.add(batch);
     this.#firstDot ??= batch.firstDot;
@@ -56,7 +56,7 @@ export class OpenPuts {
     }
   }
 
-  /** Whether an earlier batch is open that may have puts of the same keys. */
+  /** Whether an earlier batch that may contain puts of the same keys is still pending. */
   hasOpenBefore(batch: OpenBatch): boolean {
     for (const earlier of this.#batches) {
       if (earlier === batch) break;
@@ -65,14 +65,14 @@ export class OpenPuts {
     return false;
   }
 
-  /** To be called for a put that has its outcome, if earlier ones of its key may be open. */
+  /** Records a finished put. Must be called if earlier puts of its key may still be pending. */
   noteEnded(name: string, put: Overtaking): void {
     if (!this.#isOpenBefore(put.dot) || this.laterThan(name, put.dot) !== undefined) return;
     this.#overtaking.delete(name);
     this.#overtaking.set(name, put);
   }
 
-  /** The outcome of a put of the key that came after the one with this dot, and has ended. */
+  /** Returns the outcome of a finished put of the key that is later than the put with this dot. */
   laterThan(name: string, dot: Dot): Promise<WriteOutcome> | undefined {
     const put = this.#overtaking.get(name);
     return put !== undefined && compareDots(put.dot, dot) > 0 ? put.outcome : undefined;
@@ -83,8 +83,8 @@ export class OpenPuts {
   }
 
   /**
-   * Whether the copy may have had an open put that lost to an older write with a later time. The
-   * put will be repeated, and its client must not see the older value after it.
+   * Whether a pending put of this copy may have lost to an older write with a later timestamp. Such
+   * a put will be repeated, and its client must not see the older value after the put.
    */
   mayHaveLost({ dotActor, actors, counters, entryCount }: PlainObject): boolean {
     const first = this.#firstDot;
@@ -99,7 +99,7 @@ export class OpenPuts {
     this.#lastSequences[slot] = sequence;
   }
 
-  /** False if the key certainly has no open put. */
+  /** Returns false if the key certainly has no pending put. */
   mayBeOpen(key: KeySpan): boolean {
     const last = this.#lastSequences[key.slot] as number;
     if (last === 0) return false;
@@ -115,7 +115,10 @@ export class OpenPuts {
     return this.#resumed.get(name);
   }
 
-  /** Makes the last open put of each of these keys a write of its own, unless it is one. */
+  /**
+   * Continues the last pending put of each of these keys as an individual write, unless it already
+   * is one.
+   */
   resume(names: Iterable<string>): void {
     const wanted = new Set(names);
     for (const name of this.#resumed.keys()) wanted.delete(name);
@@ -125,7 +128,10 @@ export class OpenPuts {
     }
   }
 
-  /** To be called for each put that becomes a write of its own, with its outcome. */
+  /**
+   * Records the outcome promise of a put that continues as an individual write. Must be called for
+   * each such put.
+   */
   noteResumed(name: string, dot: Dot, outcome: Promise<WriteOutcome>): void {
     this.#resumed.set(name, outcome);
     const end = () => {
@@ -136,8 +142,8 @@ export class OpenPuts {
   }
 
   /**
-   * Resolves when the puts with sequences up to `sequence` have an outcome. A read that saw them
-   * and is repeated before could miss them.
+   * Resolves when the puts with sequence numbers up to `sequence` have an outcome. A read that saw
+   * these puts could miss them if it were retried earlier.
    */
   async whenFinal(sequence: number, name: string): Promise<void> {
     const seen = [...this.#batches].filter((batch) => batch.firstSequence <= sequence);

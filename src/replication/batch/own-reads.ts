@@ -1,5 +1,6 @@
-// Counts the plain reads that this node answers alone, for admission control and metrics: those of
-// one turn of the event loop together, because a look at the clock costs as much as such a read.
+// Counts the fast-path reads that this node serves without other replicas, for admission control
+// and metrics. The reads of one event-loop tick are counted together, because reading the clock
+// costs as much as such a read.
 
 import type { Clock } from '../../host/host.ts';
 import type { GetOutcome } from '../../protocol/request.ts';

@@ -1,11 +1,13 @@
-// Deletes without options, on the leader of their slots. They take the same two steps as a delete
-// of its own (coordinated-writes.ts), but each step is shared by the deletes of a tick:
+// Runs deletes without options on the leader of their slots. They take the same two steps as an
+// individual delete (coordinated-writes.ts), but all deletes of one event-loop tick share each
+// step:
 //
 //   1. Another replica confirms that the local copy is current (quorum/copy-checks.ts).
 //   2. The tombstone is written over that copy, and replicated in a PutBatch.
 //
-// The second step decides on the copy as it is then, so of two deletes of one value only the first
-// finds it. If a step cannot be taken, nothing was written, and the coordinator runs the delete.
+// The second step uses the copy as it is at that time, so if two deletes target one value, only the
+// first finds it. If either step is not possible, nothing has been written, and the coordinator
+// runs the delete.
 
 import { ByteReader, type ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -37,9 +39,9 @@ import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
 import { type BatchMeter, PutBatch, type PutBatchParts, type WriteAnswers } from './put-batch.ts';
 import type { ReplicaSet } from './replica-sets.ts';
 
-/** What the deletes of one replica set share. */
+/** State that the deletes of one replica set share. */
 interface DeletePlan {
-  /** Holds the filling batch of tombstones. */
+  /** Holds the batch of tombstones that is being filled. */
   readonly queue: BatchQueue;
   /** The requirement and the coverage of the read before a delete. */
   readonly need: QuorumRequirement;
@@ -48,7 +50,7 @@ interface DeletePlan {
 
 const NOT_FOUND: WriteOutcome = { kind: 'condition-failed', previous: undefined };
 const CURRENT = Promise.resolve(true);
-/** A delete is metered from its first step on, so its batch of tombstones counts nothing. */
+/** A delete is metered from its first step, so its batch of tombstones must not count it again. */
 const NO_METER: BatchMeter<WriteOutcome['kind']> = { begin() {}, end() {} };
 
 export class PlainDeletes {
@@ -60,12 +62,16 @@ export class PlainDeletes {
   constructor(dependencies: BatchDependencies) {
     const { context, coordinator, counters } = dependencies;
     this.#dependencies = dependencies;
-    // A put that is repeated must never take a later tombstone for its replacement.
+    // Deletes are tracked separately, because a repeated put must never mistake a later tombstone
+    // for its replacement.
     const openPuts = new OpenPuts();
     this.#batchParts = { context, coordinator, counters, openPuts, meter: NO_METER };
   }
 
-  /** As PlainRequests.delete(). The keyspace of the set must have plain reads and writes. */
+  /**
+   * Implements PlainRequests.delete(). The keyspace of the set must support fast-path reads and
+   * writes.
+   */
   delete(set: ReplicaSet, key: KeySpan, answers: ExpectedAnswers): boolean {
     if (!this.#leads(set, key)) return false;
     const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
@@ -80,7 +86,10 @@ export class PlainDeletes {
     return true;
   }
 
-  /** While a slot moves, its leader must first agree with the other side (succession.ts). */
+  /**
+   * During a slot migration, the leader must first agree with the other side of the migration
+   * (succession.ts).
+   */
   #leads({ isWritable, keyspace }: ReplicaSet, key: KeySpan): boolean {
     const { rebuild, view } = this.#dependencies.context;
     if (!isWritable || rebuild.isRebuilding(key)) return false;
@@ -88,7 +97,10 @@ export class PlainDeletes {
     return view.leader(keyspace, key.slot) === view.self;
   }
 
-  /** Resolves with whether the local copy is current. Undefined if no batch can tell. */
+  /**
+   * Resolves with whether the local copy is current. Returns undefined if the check cannot be
+   * batched.
+   */
   #check(set: ReplicaSet, key: KeySpan, at: KeyAt): Promise<boolean> | undefined {
     const { context, coordinator, copies } = this.#dependencies;
     const { need } = this.#planOf(set);
@@ -112,7 +124,7 @@ export class PlainDeletes {
     return plan;
   }
 
-  /** The second step. Returns false if nothing was done. */
+  /** Writes the tombstone (step 2). Returns false if nothing was done. */
   #write(request: OpenDelete): boolean {
     const { context, coordinator, copies, scheduler, sets } = this.#dependencies;
     const { at } = request;
@@ -161,7 +173,10 @@ export class PlainDeletes {
     request.end(outcome ?? { kind: 'not-applied', ...noProgress(sets.rulesOf(keyspace).w ?? []) });
   }
 
-  /** Undefined if nothing was written. The sender then repeats the delete, and gets the reason. */
+  /**
+   * Runs a forwarded delete. Returns undefined if nothing was written; the sender then retries the
+   * delete and receives the error.
+   */
   async #runForwarded(write: WriteRequest, lateMs: number): Promise<WriteOutcome | undefined> {
     try {
       return await this.#dependencies.coordinator.writeForwarded(write, lateMs);
@@ -173,7 +188,8 @@ export class PlainDeletes {
 }
 
 /**
- * A delete from its admission to its outcome. It receives the answer of its batch of tombstones.
+ * Tracks a delete from its admission to its outcome, and receives the result of its batch of
+ * tombstones.
  */
 class OpenDelete implements WriteAnswers {
   readonly at: KeyAt;
@@ -199,7 +215,7 @@ class OpenDelete implements WriteAnswers {
     meters.puts.begin(0);
   }
 
-  /** Whether its client may have been told that the outcome is unknown. */
+  /** Whether the client may already have been told that the outcome is unknown. */
   isLate(): boolean {
     const { clock, requestMs } = this.#dependencies.context;
     return clock.monotonicMs() - this.startMs >= requestMs;

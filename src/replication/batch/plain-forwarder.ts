@@ -1,15 +1,17 @@
-// Takes plain requests for keys of which this node has no usable copy. Writes are forwarded to a
-// primary. Reads ask R primaries directly (direct-reads.ts), and are forwarded only if that fails,
-// in batches of their own, so that they do not wait for a sync.
+// Handles fast-path requests for keys of which this node has no usable copy. Writes are forwarded
+// to a primary. Reads query R primaries directly (direct-reads.ts) and are forwarded only if that
+// fails. Forwarded reads use separate batches, so that they do not wait for a disk sync.
 //
-// Messages may be lost, and their requests repeated, so two batches have no order. The requests of
-// one client for one slot form a lane. While a lane has an open write, its later requests join the
-// batch of that write if it has not left yet, and otherwise the successor of that batch:
+// Messages may be lost and their requests retried, so two batches are not ordered. The requests of
+// one client for one slot form a lane. While a lane has a pending write, its later requests join
+// the batch of that write if the batch has not been sent yet, and otherwise join the successor of
+// that batch:
 //
 //   SET a 1 │ GET a ──► batch ─────────── all requests have ended ──┐
 //                  SET a 2 │ GET a ──► successor                    └──► sent
 //
-// A write behind an open read of the same key is the caller's concern (turn-batches.ts).
+// The caller is responsible for ordering a write after a pending read of the same key
+// (turn-batches.ts).
 
 import { ByteSpan } from '../../base/bytes.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
@@ -25,10 +27,13 @@ import { ForwardRoutes } from './forward-routes.ts';
 import { ForwardedBatch, type ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
 
-/** Clients are numbered modulo this, so that a lane is a small integer. Lanes may be shared. */
+/**
+ * Clients are numbered modulo this value, so that a lane id is a small integer. Clients may share a
+ * lane.
+ */
 const CLIENT_NUMBERS = 2 ** 16;
 
-/** Placeholders for the expected answer. The outcome always replaces them. */
+/** Placeholders for the prepared reply. The actual outcome always replaces them. */
 export const NO_DOT = { actor: 0 as Actor, counter: 0 };
 export const NO_CONTEXT = new ByteSpan();
 NO_CONTEXT.pointAt(Buffer.from([0]));
@@ -38,9 +43,9 @@ export const NO_RECEIPT: WriteReceipt = {
 
 /** The forwarded requests of one keyspace. */
 interface KeyspaceState {
-  /** The last batch of each lane with an open write. */
+  /** The last batch of each lane that has a pending write. */
   readonly lanes: Map<number, ForwardedBatch>;
-  /** The latest batches, by member. */
+  /** The latest batch of each kind, indexed by member. */
   readonly direct: (DirectBatch | undefined)[];
   readonly reads: (ForwardedBatch | undefined)[];
   readonly writes: (ForwardedBatch | undefined)[];
@@ -66,7 +71,7 @@ export class PlainForwarder {
     return lanes.has(this.#laneOf(key, answers));
   }
 
-  /** As PlainRequests.get(). */
+  /** Implements PlainRequests.get() by direct read or forwarding. */
   get(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
     const { lanes } = this.#stateOf(rules);
     const lane = lanes.size === 0 ? undefined : this.#laneOf(key, answers);
@@ -81,7 +86,7 @@ export class PlainForwarder {
     return true;
   }
 
-  /** As PlainRequests.put(). */
+  /** Implements PlainRequests.put() by forwarding. */
   put(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
     const { lanes } = this.#stateOf(rules);
     const lane = this.#laneOf(key, answers);
@@ -105,8 +110,8 @@ export class PlainForwarder {
   }
 
   /**
-   * As PlainRequests.delete(), for a key whose slot another node leads. Deletes have batches of
-   * their own, because they take a round trip longer than puts.
+   * Implements PlainRequests.delete() for a key whose slot another node leads. Deletes use separate
+   * batches, because they take one more round trip than puts.
    */
   delete(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
     const leader = this.#routes.leaderOf(rules, key.slot);
@@ -126,7 +131,7 @@ export class PlainForwarder {
     return true;
   }
 
-  /** Asks R primaries at once. Returns false if this data center has too few. */
+  /** Queries R primaries in parallel. Returns false if this data center has too few primaries. */
   #readDirectly(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
     if (this.#dependencies.openPuts.mayBeOpen(key)) return false;
     const readers = this.#routes.chooseReaders(rules, key.slot);
@@ -165,7 +170,10 @@ export class PlainForwarder {
     return { answers, answer, isWrite: false, bytes: 0, lane, startMs, state: 'batched' };
   }
 
-  /** Without another primary the batch goes to `failed`. If that fails, its reads run alone. */
+  /**
+   * Forwards a direct read that failed. If there is no other primary, the batch goes to `failed`.
+   * If that fails too, its reads run individually.
+   */
   readonly #forwardRead: Forward = (rules, request, key, failed) => {
     const member = this.#routes.choose(rules, key.slot, false, failed) ?? failed;
     this.#addRead(this.#fillingFor(rules, member, false), request, key);
@@ -190,7 +198,10 @@ export class PlainForwarder {
     return client * SLOT_COUNT + slot;
   }
 
-  /** The batch for a request that follows no forwarded write; undefined if no primary takes it. */
+  /**
+   * Returns the batch for a request that follows no forwarded write, or undefined if no primary can
+   * accept it.
+   */
   #route(rules: Rules, key: KeySpan, isWrite: boolean): ForwardedBatch | undefined {
     // This node may have coordinated a put of the key before the slot moved.
     if (this.#dependencies.openPuts.mayBeOpen(key)) return undefined;
@@ -236,7 +247,9 @@ export class PlainForwarder {
     this.#dependencies.scheduler.forwardLater(rules.window, batch, isReadOnly);
   }
 
-  /** Also sends an occasional read to a member that reads avoid, to notice its recovery. */
+  /**
+   * Also sends an occasional read to a member that reads currently avoid, to detect its recovery.
+   */
   #maybeProbe(rules: Rules, key: KeySpan, request: ForwardedRequest): void {
     const { avoided } = this.#routes;
     if (avoided === undefined) return;

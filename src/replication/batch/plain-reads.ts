@@ -1,5 +1,5 @@
-// Plain reads of keys of which this node is a replica. The local copy gives the expected answer,
-// and a batch asks other replicas whether they have the same version (get-batch.ts).
+// Handles fast-path reads of keys of which this node is a replica. The reply is prepared from the
+// local copy, and a batch checks whether other replicas have the same version (get-batch.ts).
 
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import type { ExpectedAnswers, Receipt } from '../../protocol/request.ts';
@@ -21,7 +21,7 @@ export class PlainReads {
     this.#ownReads = new OwnReads(context.clock, meters.gets);
   }
 
-  /** As PlainRequests.get(). */
+  /** Implements PlainRequests.get() on a replica of the key. */
   get(set: ReplicaSet, key: KeySpan, answers: ExpectedAnswers): boolean {
     const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
     const { r } = set;
@@ -59,7 +59,9 @@ export class PlainReads {
     this.#ownReads.endTurn();
   }
 
-  /** Sends the waiting reads of the set if they are many. The next reads go to another node. */
+  /**
+   * Sends the queued reads of the set early if there are many. The next reads go to another node.
+   */
   maybeSendEarly(set: ReplicaSet): void {
     const { scheduler, sets } = this.#dependencies;
     if (scheduler.maybeSendEarly(set)) sets.refresh(set);
@@ -79,7 +81,10 @@ export class PlainReads {
     return batch;
   }
 
-  /** Tells what this node has of the key: something if `isKnown`, a value if `isFound`. */
+  /**
+   * Prepares the reply from the local copy. `isKnown` means that a copy exists, and `isFound` that
+   * it has a live value.
+   */
   expect(
     key: KeySpan,
     isKnown: boolean,

@@ -1,5 +1,5 @@
-// Plain writes of keys of which this node is a replica. The write is applied to the local copy at
-// once, and a batch brings the new object to the other replicas (put-batch.ts).
+// Handles fast-path writes of keys of which this node is a replica. The write is applied to the
+// local copy immediately, and a batch sends the new object to the other replicas (put-batch.ts).
 
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import type { ExpectedAnswers, PlainValue } from '../../protocol/request.ts';
@@ -18,7 +18,10 @@ export class PlainWrites {
     this.#batchParts = { context, coordinator, counters, openPuts, meter: meters.puts };
   }
 
-  /** As PlainRequests.put(). The keyspace of the set must have a write requirement. */
+  /**
+   * Implements PlainRequests.put() on a replica of the key. The keyspace of the set must have a
+   * write requirement.
+   */
   put(set: ReplicaSet, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
     const { copies, meters, openPuts, scheduler } = this.#dependencies;
     if (!set.isWritable || openPuts.isResumed(key)) return false;

@@ -1,12 +1,13 @@
-// The plain puts of one tick whose keys have the same replicas. They are already in the log and the
-// memtable of this node, and travel to the other replicas in one request. For a replica that is
-// known to be absent, a fallback gets all of them in one request, with hints.
+// A batch of the fast-path puts from one event-loop tick whose keys have the same replicas. The
+// puts are already in the log and the memtable of this node, and are sent to the other replicas in
+// one request. For a replica that is known to be down, a fallback receives all of them in one
+// request, with hints.
 //
-// While every answer confirms every object, the batch is counted as one write. Any other answer
-// concerns single puts: a replica that knew of other writes, or one that is lost unexpectedly, and
-// whose fallback depends on the slot. Such a put becomes a ReplicatedWrite of its own. It gets the
-// answers so far and those that still come. If several puts of its key are open, the last one does
-// (open-puts.ts).
+// As long as every response confirms every object, the batch is tracked as one write. Other
+// responses affect individual puts: a replica may know of other writes, or may fail unexpectedly,
+// in which case its fallback depends on the slot. An affected put continues as an individual
+// ReplicatedWrite, which receives all past and future responses. If several puts of its key are
+// pending, the last of them continues (open-puts.ts).
 
 import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
@@ -63,8 +64,8 @@ export interface PutBatchParts {
 export interface BatchMeter<Kind> {
   begin(bytes: number): void;
   /**
-   * `count` requests with `bytes` in all have ended. Those that another node has `forwarded` appear
-   * only in the metrics of that node.
+   * Records that `count` requests with `bytes` in total have finished. Requests that another node
+   * has `forwarded` appear only in the metrics of that node.
    */
   end(kind: Kind | 'error' | 'forwarded', count: number, bytes: number, startMs: number): void;
 }
@@ -72,33 +73,36 @@ export interface BatchMeter<Kind> {
 /** A put that has left the batch; undefined if a later put of the key is written in its place. */
 type Stray = ReplicatedWrite | undefined;
 
-/** What PlainCopies.put() has written. It is valid until the next put. */
+/** The copy that PlainCopies.put() has written. It is valid until the next put. */
 export type WrittenCopy = Pick<
   PlainCopies,
   'written' | 'context' | 'durable' | 'hasEarlierIncarnations'
 >;
 
-/** Receives the answers to the writes of a batch. */
+/** Receives the outcomes of the writes in a batch. */
 export interface WriteAnswers
   extends Pick<ExpectedAnswers, 'isForwarded' | 'expectWritten' | 'confirm'> {
   correct(answer: number, outcome: WriteOutcome | Failure): void;
 }
 
-/** Each is called once. */
+/** Callbacks for the progress of a batch. Each callback is called once. */
 export interface PutListener {
-  /** The log of this node has written the puts, or failed. */
+  /** Called when the local log has written the puts, or has failed. */
   onLogged(): void;
-  /** The batch waits for nothing more before it answers its clients. */
+  /** Called when the batch has nothing left to wait for before it replies to its clients. */
   onOver(): void;
 }
 
 export interface PutTerms {
   readonly keyspace: Keyspace;
-  /** The primaries, on both sides while the slots move. */
+  /** The primaries, including both old and new primaries during a slot migration. */
   readonly holders: readonly MemberIndex[];
-  /** Holders that take no writes. All slots of the batch have the same fallback for each. */
+  /**
+   * Replicas that currently accept no writes. Each has the same fallback for all slots of the
+   * batch.
+   */
   readonly absent: readonly MemberIndex[];
-  /** One of the slots. */
+  /** Any one of the batch's slots. */
   readonly slot: Slot;
   readonly need: QuorumRequirement;
 }
@@ -114,36 +118,39 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   readonly #startMs: number;
   readonly #quorum: WriteQuorum;
   readonly #growingReceipt: GrowingReceipt;
-  /** The answers to the clients, and their numbers there, by index of the item. */
+  /**
+   * For each item index, the client's pending replies and the number of the item's reply among
+   * them.
+   */
   readonly #answers: WriteAnswers[] = [];
   readonly #numbers: number[] = [];
   readonly #listener: PutListener;
-  /** Puts that are not counted yet, and the bytes of their values. */
+  /** Number of puts that have not been metered yet, and the size of their values. */
   #uncounted = 0;
   #valueBytes = 0;
   #firstSequence = Number.POSITIVE_INFINITY;
   #firstDot: Dot = NO_DOT;
   #sequence = 0;
-  /** Undefined before the batch is sent. */
+  /** Resolves when the puts are locally durable. Undefined before the batch is sent. */
   #durable: Promise<void> | undefined;
-  /** Resolves when the engine has ended the delay of the last put that it may have delayed. */
+  /** Resolves when the engine's delay of the last put that it may have throttled has passed. */
   #delayed: Promise<void> | undefined;
   /** Indexes of the items whose contexts can be shortened if all primaries confirm them. */
   #closable: Set<number> | undefined;
   /** Members that have confirmed all objects, or all but those of #strays. */
   readonly #confirmed: MemberIndex[] = [];
-  /** Members that will not confirm any. */
+  /** Members that will not confirm any object. */
   readonly #lost: MemberIndex[] = [];
-  /** By index of the item. */
+  /** The puts that have left the batch, by item index. */
   #strays: Map<number, Stray> | undefined;
-  /** Allocated on first use, because few batches need fallbacks. */
+  /** The fallbacks contacted so far. Allocated on first use, because few batches need fallbacks. */
   #askedFallbacks: MemberIndex[] | undefined;
   /** Ends the wait for primaries when the quorum is reached only with fallbacks. */
   #primariesTimer: Timer | undefined;
   #isSent = false;
   #isDecided = false;
   #isOver = false;
-  /** Allocated on first use, because few have to wait for it. */
+  /** The promise of whenOver(). Allocated on first use, because few callers wait for a batch. */
   #over: PromiseWithResolvers<void> | undefined;
 
   constructor(parts: PutBatchParts, terms: PutTerms, items: BatchItems, listener: PutListener) {
@@ -190,7 +197,10 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     return this.#over.promise;
   }
 
-  /** Adds the last item, which the engine has taken with this sequence. */
+  /**
+   * Registers the item that was just appended, which the engine has accepted with this sequence
+   * number.
+   */
   add(sequence: number, copy: WrittenCopy, answers: WriteAnswers): void {
     const { written, context } = copy;
     const { actor, counter, valueLength } = written;
@@ -208,7 +218,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     this.#numbers.push(answers.expectWritten(this.receipt, written, context));
   }
 
-  /** Asks the other holders. Called once, at the end of the tick. */
+  /** Sends the batch to the other replicas. Called once, at the end of the event-loop tick. */
   send(via: MergedRequests): void {
     const { context, coordinator } = this.#parts;
     const { peers, view } = context;
@@ -226,13 +236,14 @@ export class PutBatch implements PassedQuestion, PendingWrite {
       () => this.#countOwn(true),
       () => this.#countOwn(false),
     );
-    // Their fallbacks are asked now, so that the requests share frames with the others.
+    // Contact the fallbacks of down replicas immediately, so that these requests share frames with
+    // the other requests.
     for (const member of down) this.onAnswer(member, { kind: 'lost', wasSent: false });
   }
 
   /**
-   * Makes the last put of each of these keys a write of its own, unless it has left the batch.
-   * Returns the keys that were found.
+   * Continues the last put of each of these keys as an individual write, unless it has already left
+   * the batch. Returns the keys that were found.
    */
   resumeLast(names: ReadonlySet<string>): Iterable<string> {
     const last = new Map<string, number>();
@@ -259,7 +270,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   #passToStrays(member: MemberIndex, others: readonly OtherCopy[]): void {
     const contexts = new Map(others.map(({ index, context }) => [index, context]));
     for (const [index, write] of this.#strays ?? []) {
-      // A replica that is not among the others knows nothing more than the put.
+      // If an item is not listed in `others`, the replica knows of no write beyond that put.
       write?.onAnswer(member, { kind: 'stored', context: contexts.get(index) ?? EMPTY_VECTOR });
     }
   }
@@ -277,7 +288,10 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     else this.#askFallback(member);
   }
 
-  /** Asks the next fallback for `holder`. Puts that have left the batch ask for themselves. */
+  /**
+   * Sends the batch to the next fallback for `holder`. Puts that have left the batch contact their
+   * own fallbacks.
+   */
   #askFallback(holder: MemberIndex): void {
     const { clock, peers, replica, requestMs, view } = this.#parts.context;
     const { keyspace, slot } = this.#terms;
@@ -287,7 +301,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
       return !asked.includes(member) && peers.supports(member, 'forwarded-batches');
     });
     const target = view.nodeNumber(holder);
-    // Once the outcome is known, no client waits any more and the fallback has time.
+    // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.
     const budgetMs = this.#isOver ? requestMs : this.deadlineMs - clock.monotonicMs();
     if (fallback === undefined || budgetMs <= 0) {
       replica.addHints(target, keysIn(keyspace, this.items));
@@ -306,7 +320,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     peers.ask([fallback], { request, budgetMs, onAnswer });
   }
 
-  /** Takes the puts out of the batch for which a node knew other writes. */
+  /** Removes from the batch the puts for which a node knew of other writes. */
   #noteOthers(others: readonly OtherCopy[]): void {
     if (others.length === 0) return;
     for (const { context, index } of others) {
@@ -316,7 +330,9 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     if (!this.#isDecided) this.#stray(others.map(({ index }) => index));
   }
 
-  /** The local disk has not answered in time: each put reports for itself what it has reached. */
+  /**
+   * Called when the local disk has not responded in time. Each put then reports its own progress.
+   */
   giveUp(): void {
     this.#stray(this.#numbers.keys());
     for (const write of this.#strays?.values() ?? []) write?.giveUp();
@@ -346,7 +362,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     } else if (quorum.waitsOnlyFor(view.self)) this.#parts.coordinator.ownDisk.add(this);
     if (!quorum.isComplete()) return;
     this.#growingReceipt.settle();
-    // A write of its own shortens its context when it has been confirmed everywhere.
+    // An individual write shortens its context once every replica has confirmed it.
     if (this.#closable !== undefined && quorum.isEverywhere()) this.#stray(this.#closable);
     this.items.release();
   }
@@ -359,7 +375,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     this.#listener.onOver();
   }
 
-  /** W copies of all puts that are still in the batch are durable. */
+  /** Acknowledges all puts that are still in the batch, once W copies of them are durable. */
   #confirm(): void {
     this.#isDecided = true;
     this.#primariesTimer?.cancel();
@@ -389,7 +405,10 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     }
   }
 
-  /** Takes all values for equally long. The last puts get the bytes that are left. */
+  /**
+   * Meters finished puts, assuming that all values have the same size. The last puts get the
+   * remaining bytes.
+   */
   #count(kind: WriteOutcome['kind'] | 'error' | 'forwarded', count: number): void {
     const bytes = Math.round((this.#valueBytes * count) / this.#uncounted);
     this.#uncounted -= count;
@@ -397,7 +416,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     this.#parts.meter.end(kind, count, bytes, this.#startMs);
   }
 
-  /** Takes these puts out of the batch, unless they are. */
+  /** Removes these puts from the batch, unless they have already left it. */
   #stray(indexes: Iterable<number>): void {
     const wanted = new Set(indexes);
     for (const index of this.#strays?.keys() ?? []) wanted.delete(index);
@@ -408,7 +427,8 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   #resumeAll(wanted: ReadonlySet<number>): void {
     const { openPuts } = this.#parts;
     if (this.#isDecided) {
-      // The clients have their answers. What is left to do is to keep hints for lost members.
+      // The clients already have their replies. All that remains is to store hints for unreachable
+      // members.
       for (const item of this.#read()) if (wanted.has(item.index)) this.#resume(item);
       return;
     }
@@ -435,7 +455,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     this.#strays.set(index, stray);
   }
 
-  /** Makes the present item a write of its own. */
+  /** Continues the current item as an individual write. */
   #resume({ index, key, value }: ItemReader): void {
     const object = Buffer.from(value.view());
     const decoded = decodeObject(object);
@@ -458,7 +478,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     this.#correctWith(index, outcome);
   }
 
-  /** The items one after the other, in the same object. */
+  /** Yields the items in order, reusing one reader object. */
   *#read(): Iterable<ItemReader> {
     const reader = new ItemReader(this.#terms.keyspace.number, this.items.view());
     while (reader.next()) yield reader;
@@ -487,7 +507,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   }
 }
 
-/** The keys of the items that `isWanted` selects, by index. */
+/** Returns the keys of the items whose indexes `isWanted` selects. */
 export function keysIn(
   { number: keyspace }: Keyspace,
   items: BatchItems,

@@ -1,5 +1,5 @@
-// Answers a batch of reads from a node that holds no copy of the keys (direct-reads.ts), with the
-// copies of this node alone. Like every read, it shows only what is durable.
+// Serves a batch of reads for a node that holds no copy of the keys (direct-reads.ts), using only
+// the local copies. Like every read, it exposes only durable data.
 
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -14,18 +14,18 @@ import { isValueWanted, writeEntry } from '../../protocol/read-items.ts';
 import { StoredSpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
-/** Values that would make the reply longer than this are left out. */
+/** Values that would make the response longer than this limit are omitted. */
 const REPLY_BYTES_MAX = 1024 * 1024;
-/** Small enough for the buffer pool of Node.js. */
+/** Initial size of the response buffer, small enough for the Node.js buffer pool. */
 const FIRST_BYTES = 2048;
 
-/** Used for one item at a time. */
+/** Scratch objects that are reused for each item. */
 const found = new StoredSpan();
 const copy = new PlainObject();
 const content = new ByteSpan();
 const watermark = new ByteWriter();
 
-/** Throws BAD_BYTES. */
+/** Handles a batch of direct reads. Throws BAD_BYTES. */
 export function answerReads(
   context: ReplicationContext,
   request: ItemsRequest,
@@ -44,7 +44,7 @@ export function answerReads(
     if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
     else if (peeked !== 'on-disk') reply.addCopy(index, found, found.sequence, wantsValue);
     else {
-      // Copied, because the frame is used again while this waits for the disk.
+      // The key is copied, because the frame buffer is reused during the disk read.
       const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
       (diskReads ??= []).push(reply.addFromDisk(index, at, wantsValue));
     }
@@ -64,7 +64,7 @@ class ReadReply {
     this.#keyspace = keyspace;
   }
 
-  /** Whether the copies of this node count for reads of the slot. */
+  /** Whether the local copies count for reads of the slot. */
   mayAnswer(at: SlotAt): boolean {
     return this.#isPrimary(at.slot) && !this.#context.rebuild.isRebuilding(at);
   }
@@ -86,7 +86,7 @@ class ReadReply {
     if (sequence > this.#lastSequence) this.#lastSequence = sequence;
   }
 
-  /** A copy that cannot be read gets no entry. The repeated read reports the reason. */
+  /** An unreadable copy gets no entry. The retried read reports the error. */
   async addFromDisk(index: number, at: KeyAt, wantsValue: boolean): Promise<void> {
     try {
       const stored = await this.#context.engine.get(at);

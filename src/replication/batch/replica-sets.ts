@@ -1,10 +1,10 @@
 // Groups the slots of a keyspace by their replicas. There are far fewer replica sets than slots,
-// and the plain requests for one set share their batches. What a set knows about the health of its
-// members is refreshed once per event-loop tick.
+// and the fast-path requests for one set share their batches. The health of a set's members is
+// refreshed once per event-loop tick.
 //
-// Slots share a set if a write goes to the same nodes and needs the same answers. So a slot that
-// moves has a set with the primaries of both sides, and while a replica is absent its sets are
-// divided by the fallback that replaces it.
+// Slots share a set if a write goes to the same nodes and needs the same acknowledgements. A
+// migrating slot therefore has a set with both the old and the new primaries, and while a replica
+// is down, its sets are split by the fallback that replaces it.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -31,44 +31,53 @@ import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.t
 import { ReadReceipt } from './get-batch.ts';
 import type { PutTerms } from './put-batch.ts';
 
-/** How the plain requests of a keyspace are served. */
+/** Describes how the fast-path requests of a keyspace are served. */
 export interface Rules {
   readonly keyspace: Keyspace;
-  /** Whether its reads can travel in batches. */
+  /** Whether the keyspace's reads can be batched. */
   readonly hasReads: boolean;
-  /** Number of answers that such a read needs, unless N of its slot is changing. */
+  /** Number of responses that a batched read needs, unless N is changing for its slot. */
   readonly r: number;
-  /** The write requirement; undefined if this node cannot serve the level of the keyspace. */
+  /**
+   * The write requirement, or undefined if this node cannot serve the keyspace's consistency level.
+   */
   readonly w: QuorumRequirement | undefined;
-  /** Whether a level depends on the data center of the node that the client asked. */
+  /**
+   * Whether a consistency level depends on the data center of the node that the client contacted.
+   */
   readonly dependsOnHome: boolean;
-  /** Of a read that asks no other node. */
+  /** The receipt of a read that contacts no other node. */
   readonly ownReceipt: Receipt;
   readonly window: SendWindow;
-  /** The first two elements are undefined: see `setOfSlot`. */
+  /** The replica sets. The first two elements are undefined: see `setOfSlot`. */
   readonly sets: (ReplicaSet | undefined)[];
-  /** By slot the index of its set: UNKNOWN until it is needed, and NO_SET if it has none. */
+  /** Maps a slot to the index of its set: UNKNOWN until it is needed, and NO_SET if it has none. */
   readonly setOfSlot: Uint16Array;
-  /** The index of each set, by what its slots have in common. */
+  /** Maps a signature of what a set's slots have in common to the index of the set. */
   readonly setNamed: Map<string, number>;
 }
 
-/** The replicas of some slots, of which this node is a primary, and their filling batches. */
+/**
+ * The replicas of a group of slots of which this node is a primary, and the batches being filled
+ * for them.
+ */
 export interface ReplicaSet extends PutTerms, BatchQueue {
   readonly rules: Rules;
-  /** They answer reads. Unless the slots move, these are the holders. */
+  /** The replicas that serve reads. They equal `holders` unless the slots are migrating. */
   readonly primaries: readonly MemberIndex[];
-  /** Number of answers that a read needs, with that of this node. */
+  /** Number of responses that a read needs, including this node's. */
   readonly r: number;
-  /** The other primaries that count for reads, near ones first, in each rotation of those. */
+  /**
+   * Every rotation of the other primaries that count for reads, with the local data center first.
+   */
   readonly orders: readonly (readonly MemberIndex[])[];
-  /** The tick for which the next three fields hold. */
+  /** The event-loop tick for which the next three fields are valid. */
   tick: number;
-  /** The others that can be asked to compare versions, in the order in which they are asked. */
+  /** The other primaries that can compare versions, in the order in which they are contacted. */
   readable: readonly MemberIndex[];
-  /** Whether enough holders and fallbacks take batches of writes. */
+  /** Whether enough replicas and fallbacks accept write batches. */
   isWritable: boolean;
-  /** Whether a holder seems down only because this node has just started. */
+  /** Whether a replica seems down only because this node has just started. */
   hasUnknownHolder: boolean;
 }
 
@@ -101,7 +110,7 @@ export class ReplicaSets {
     return (this.#rules[number] ??= this.#createRules(number));
   }
 
-  /** Undefined if this node is no primary of the key. */
+  /** Returns the key's replica set, or undefined if this node is not a primary of the key. */
   setOf(rules: Rules, key: KeySpan): ReplicaSet | undefined {
     const { sets, setOfSlot } = rules;
     if (setOfSlot[key.slot] === UNKNOWN) setOfSlot[key.slot] = this.#indexOfSet(rules, key.slot);
@@ -114,7 +123,7 @@ export class ReplicaSets {
   refresh(set: ReplicaSet): void {
     const { peers, view } = this.#context;
     const { absent, holders, primaries } = set;
-    // An earlier release refuses a batch for a slot that it is about to get.
+    // An earlier release rejects a batch for a slot that is still migrating to it.
     const capability = holders === primaries ? 'batches' : 'forwarded-batches';
     let hasAbsent = false;
     set.tick = this.#scheduler.tick;
@@ -203,7 +212,7 @@ export class ReplicaSets {
     };
   }
 
-  /** Whether the member is known to take no writes. */
+  /** Whether the member is known to accept no writes. */
   #isAbsent(member: MemberIndex): boolean {
     const { view } = this.#context;
     return member !== view.self && (!view.isAlive(member) || view.isDiskFull(member));
@@ -214,7 +223,7 @@ export class ReplicaSets {
     return availableFallbacks(view, keyspace, slot, fallbackDataCenter(view, keyspace, member));
   }
 
-  /** Whether the quorum can be reached, and the fallback of each absent holder takes batches. */
+  /** Whether the quorum is reachable, and the fallback of each absent replica supports batches. */
   #isWritableWithoutAbsent({ holders, keyspace, need, primaries, slot }: ReplicaSet): boolean {
     const { peers, view } = this.#context;
     for (const member of holders) {
@@ -228,7 +237,9 @@ export class ReplicaSets {
     return need.every((share) => availableFor(view, located, share).got >= share.needed);
   }
 
-  /** The live readers in the next rotation. Those that are late or being rebuilt come last. */
+  /**
+   * Returns the live readers in the next rotation. Readers that are late or rebuilding come last.
+   */
   #chooseReadable({ keyspace, orders }: ReplicaSet): readonly MemberIndex[] {
     const { clock, peers, view } = this.#context;
     const { reader } = this.#coordinator;
@@ -248,7 +259,7 @@ export class ReplicaSets {
     return [...able.filter((member) => !impaired.includes(member)), ...impaired];
   }
 
-  /** Measures a member that reads avoid with an empty batch, to notice when it has recovered. */
+  /** Sends an empty batch to a member that reads currently avoid, to detect its recovery. */
   #probe({ number: keyspace }: Keyspace, member: MemberIndex, nowMs: number): void {
     const { clock, peers, requestMs } = this.#context;
     const { times } = this.#coordinator.reader.hedger;
@@ -261,7 +272,7 @@ export class ReplicaSets {
     peers.ask([member], { request, budgetMs: requestMs, onAnswer });
   }
 
-  /** Regroups the slots after this tick, because a holder has gone or returned. */
+  /** Regroups the slots after this tick, because a replica has gone down or come back. */
   #resetLater(): void {
     if (this.#isResetDue) return;
     this.#isResetDue = true;

@@ -9,7 +9,7 @@ import { testContext } from '../replica/test-context.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { TurnBatches } from './turn-batches.ts';
 
-test('a request that no batch takes is counted by the coordinator alone', () => {
+test('a request that no batch accepts is counted only by the coordinator', () => {
   const view: Partial<ClusterView> = {
     self: 0,
     epoch: 1,

@@ -1,18 +1,18 @@
-// The fast path for plain reads and writes: those of one key, whose only option is a time to live.
-// What all clients send in one event-loop tick is collected here and travels together: one batch of
-// the log, one frame to each other node, and hardly an object for a key.
+// The fast path for single-key reads and writes whose only option is a time to live. The requests
+// that all clients send in one event-loop tick are collected here and processed together: one log
+// batch, one frame to each peer, and almost no allocation per key.
 //
-//   this node is a primary   own copy ──► expected answer ──► other replicas confirm or correct it
+//   this node is a primary   local copy ──► prepared reply ──► other replicas confirm or correct
 //   it is not                forwarded to a primary, which does the above (plain-forwarder.ts)
 //
-// A request that does not fit is declined, and the coordinator gets it: for example if the key has
-// several siblings, or too few replicas are alive. Nothing is decided here that the coordinator
-// decides: a batch only recognizes that the replicas agree, and whatever differs becomes a request
-// of its own.
+// A request that does not fit the fast path is declined and goes to the coordinator, for example if
+// the key has several siblings or too few replicas are alive. The fast path makes none of the
+// coordinator's decisions: a batch only recognizes that the replicas agree, and any item that
+// differs becomes an individual request.
 //
 // A client that sends a put and then a get of the same key reads its own write, because both use
-// the same copy in this order. The other direction is up to the caller: a get that is read again
-// could see a later put.
+// the same copy in that order. The caller is responsible for the opposite order, because a retried
+// get could see a later put.
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -47,7 +47,7 @@ export class TurnBatches implements PlainRequests {
   readonly #forwarder: PlainForwarder;
   readonly #linearizable: LinearizableRequests;
   readonly #key = new KeySpan();
-  /** Takes the requests of a linearizable keyspace only where this node leads. */
+  /** Accepts requests in a linearizable keyspace, but only for slots that this node leads. */
   readonly led: PlainRequests = {
     get: (keyspace, span, answers) => {
       const rules = this.#sets.rulesOf(keyspace);
@@ -64,7 +64,7 @@ export class TurnBatches implements PlainRequests {
     delete: () => false,
     load: () => undefined,
   };
-  /** Takes the requests that another node has forwarded, and admitted as a batch. */
+  /** Accepts the requests that another node has forwarded and admitted as a batch. */
   readonly forwarded: LocalRequests = {
     get: (key, answers) => {
       const set = this.#setForForwarded(key);
@@ -169,7 +169,7 @@ export class TurnBatches implements PlainRequests {
       if (this.#deletes.delete(set, key, answers)) return this.#accept('local');
       return this.#decline(set.isWritable ? 'key' : 'replicas');
     }
-    // No client is redirected from one primary to another.
+    // A client is never redirected from one primary to another.
     const mayForward = set !== undefined || answers.mayForward;
     const isForwarded = mayForward && this.#forwarder.delete(rules, key, answers);
     return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
@@ -179,7 +179,10 @@ export class TurnBatches implements PlainRequests {
     return this.#load(this.#locate(keyspace, span));
   }
 
-  /** Does not wait long for a slow disk, because a request of its own can use other replicas. */
+  /**
+   * Loads a key from disk. Does not wait long for a slow disk, because an individual request can
+   * use other replicas.
+   */
   #load(key: KeySpan): Promise<void> | undefined {
     const { clock, engine } = this.#context;
     const { ownDisk } = this.#coordinator;
@@ -195,13 +198,15 @@ export class TurnBatches implements PlainRequests {
     });
   }
 
-  /** Sends what is waiting and forgets the replica sets. Call it before the topology changes. */
+  /**
+   * Sends all queued batches and discards the replica sets. Call this before the topology changes.
+   */
   renew(): void {
     this.#sets.reset();
     this.#coordinator.stores.sendAll();
   }
 
-  /** Why no request of this kind is taken at the moment; undefined if one may be. */
+  /** Returns why no request of this kind can currently be batched, or undefined if it can be. */
   #refusalOf(rules: Rules, kind: 'read' | 'write'): UnbatchedReason | undefined {
     const { admission, view } = this.#context;
     const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
@@ -209,7 +214,7 @@ export class TurnBatches implements PlainRequests {
     return admission.isFull(kind) ? 'overload' : undefined;
   }
 
-  /** The set of the key, or undefined if another node should coordinate the request. */
+  /** Returns the key's replica set, or undefined if another node should coordinate the request. */
   #setForClient(rules: Rules, key: KeySpan, answers: ExpectedAnswers): ReplicaSet | undefined {
     const set = this.#sets.setOf(rules, key);
     if (set === undefined || this.#context.rebuild.isRebuilding(key)) return undefined;
@@ -221,7 +226,7 @@ export class TurnBatches implements PlainRequests {
     const rules = this.#sets.rulesOf(key.keyspace);
     if (rules.keyspace.isLinearizable || view.isOverruled(key.keyspace)) return undefined;
     const set = this.#sets.setOf(rules, key);
-    // A node that has just started would pass over live primaries, and rely on its old copy.
+    // A node that has just started would skip live primaries and rely on its stale copy.
     return set?.hasUnknownHolder || rebuild.isRebuilding(key) ? undefined : set;
   }
 
@@ -230,7 +235,7 @@ export class TurnBatches implements PlainRequests {
     return this.#noteTraffic(this.#key);
   }
 
-  /** The coordinator notes the traffic of a request that is declined. */
+  /** Counts a declined request. The coordinator records its traffic. */
   #decline(reason: UnbatchedReason): false {
     this.counters.unbatched[reason] += 1;
     return false;

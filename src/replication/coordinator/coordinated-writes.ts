@@ -56,7 +56,7 @@ export interface CoordinatedWriteDependencies {
 }
 
 interface Terms extends Pick<WriteTerms, 'need' | 'deadlineMs' | 'onMissed'>, VersionOptions {
-  /** Node numbers of all holders if this node is a fallback coordinator, otherwise empty. */
+  /** Node numbers of all replicas if this node is a fallback coordinator, otherwise empty. */
   readonly targets: readonly number[];
 }
 
@@ -93,7 +93,9 @@ export class CoordinatedWrites {
     this.checks = new CopyChecks({ context, ownDisk, reader });
   }
 
-  /** Not an async function, since most writes wait for nothing before they are replicated. */
+  /**
+   * This method is not async, because most writes do not have to wait before they are replicated.
+   */
   write(
     request: WriteRequest,
     located: LocatedKey,
@@ -119,26 +121,27 @@ export class CoordinatedWrites {
   }
 
   /**
-   * Continues a plain put or delete that this node has written and sent in a batch to `holders`.
-   * The caller passes the answers of the others to `write`.
+   * Continues a fast-path put or delete that this node has applied locally and sent to `holders` in
+   * a batch. The caller passes the responses of the other replicas to `write`.
    */
   resumePut(
     request: WriteRequest,
     minted: Minted,
     { holders, need, deadlineMs }: Pick<WriteTerms, 'holders' | 'need' | 'deadlineMs'>,
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
-    // Meanwhile the slot may have moved away from this node.
+    // The slot may have migrated away from this node in the meantime.
     const located = { ...this.#placement.locate(request, true), primaries: holders, holders };
     const given = { need, deadlineMs, targets: NOBODY };
-    // A delete has read a quorum first, so what its replicas report is concurrent with it.
+    // A delete reads a quorum first, so any write that its replicas report is concurrent with it.
     const terms = needsRead(request) ? given : this.#onTopIfMissed(request, located, given);
     const write = new ReplicatedWrite(this.#context, minted, this.#writeTerms(located, terms));
     return { write, outcome: write.resume() };
   }
 
   /**
-   * Where siblings are kept, a put with a context replaces only what that covers. The writes that
-   * it missed are its siblings, and so would be its own first attempt if it were written again.
+   * Adds the handler that repeats a put if it missed an earlier write. A put with a context in a
+   * keyspace that keeps siblings is not repeated: it replaces only what its context covers, so the
+   * missed writes are its siblings, and its own first attempt would become a sibling too.
    */
   #onTopIfMissed(request: WriteRequest, located: LocatedKey, terms: Terms): Terms {
     const { conflictRule } = located.keyspace;
@@ -149,7 +152,10 @@ export class CoordinatedWrites {
     return { ...terms, onMissed };
   }
 
-  /** Writes a plain put, twice if a replica knew an acknowledged write that the put lacked. */
+  /**
+   * Writes an unconditional put. Writes it a second time if a replica reports an acknowledged write
+   * that the put missed.
+   */
   #put(request: WriteRequest, located: LocatedKey, terms: Terms): MaybePromise<WriteOutcome> {
     const write = () => {
       return this.#writeAndReplicate(
@@ -163,9 +169,9 @@ export class CoordinatedWrites {
   }
 
   /**
-   * Brings the local copy of a key up to date before it takes a write while its slot is being
-   * rebuilt: the lost disk may have held acknowledged writes. If the other replicas cannot be
-   * reached, the copy stays as it is.
+   * Brings the local copy of a key up to date before a write while its slot is being rebuilt,
+   * because the lost disk may have held acknowledged writes. If the other replicas are unreachable,
+   * the copy is left unchanged.
    */
   async learn(keyspace: Keyspace, at: KeyAt): Promise<void> {
     const located = this.#placement.locatedAt(keyspace, at);
@@ -174,12 +180,12 @@ export class CoordinatedWrites {
   }
 
   /**
-   * A put must replace every write that was acknowledged before it began, whatever the clocks say.
-   * The local copy may have lacked such a write, and that write may have a later time than the put.
-   * If 2W > N, at least one of the W replicas that hold the put knew of it and reported it: it is
-   * in `missed`. If any sibling of `missed` is still there, a second write replaces it
-   * (missed-writes.ts). That write covers everything that was acknowledged before the put began,
-   * so a third one is never needed.
+   * A put must replace every write that was acknowledged before it began, regardless of clocks. The
+   * local copy may have been missing such a write, and that write may have a later timestamp than
+   * the put. If 2W > N, at least one of the W replicas that stored the put knew of that write and
+   * reported it in `missed`. If any sibling in `missed` still exists, a second write replaces it
+   * (missed-writes.ts). The second write covers everything that was acknowledged before the put
+   * began, so a third write is never needed.
    */
   async #putOnTop(
     request: WriteRequest,
@@ -209,7 +215,7 @@ export class CoordinatedWrites {
       const again = await this.#writeAndReplicate(request, located, terms);
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
     } catch (error) {
-      // A disk may refuse the second write, for example. The first one may still become visible.
+      // A disk may reject the second write, for example. The first write may still become visible.
       if (!(error instanceof KvorumError)) throw error;
       return indeterminateOutcome(need);
     }
@@ -235,14 +241,14 @@ export class CoordinatedWrites {
     if (!(await this.#succession.completed(keyspace, located.at.slot, deadlineMs))) {
       return { kind: 'not-applied', ...noProgress(given.need) };
     }
-    // The read must see every acknowledged write, so it asks for at least as many replicas as
-    // intersect every write quorum.
+    // The read must see every acknowledged write, so its quorum must intersect every write quorum.
     const [r, w] = [
       this.#placement.needOfRead({ home }, located),
       this.#placement.needOfSide({ home }, keyspace),
     ];
     const wanted = intersects(r, w, keyspace) ? r : w;
-    // Otherwise it asks those that are alive. What only a dead replica knows becomes concurrent.
+    // If too few replicas are alive, read from the live replicas. Writes known only to a dead
+    // replica become concurrent.
     const need = this.#placement.limitedToAlive(wanted, located);
     const isDelete = request.change.kind === 'delete';
     const coverage = isDelete ? coverageOf(this.#context.view, located, need) : undefined;
@@ -252,7 +258,8 @@ export class CoordinatedWrites {
     }
     const isMerged = keyspace.merge !== undefined;
     if (request.condition === 'unchanged' && !isMerged) {
-      // The write is placed after the local copy, so that copy needs what the client has read.
+      // The write is ordered after the local copy, so that copy must include the version that the
+      // client has read.
       const read = await this.#readIntoCopy(located, { need, deadlineMs, after: request.context });
       if (read.kind === 'read') return this.#writeAndReplicate(request, located, terms);
       if (!read.isBehind) return { ...read, kind: 'not-applied' };
@@ -266,7 +273,7 @@ export class CoordinatedWrites {
     if (!usesValue || !isMerged) return this.#writeAndReplicate(request, located, terms);
     const value = await this.#mergedValue(located, read.object);
     if (value === undefined) return this.#writeAndReplicate(request, located, terms);
-    // What has come since the read is not in the merged value, and stays beside it.
+    // Writes that arrived after the read are not in the merged value, so they remain as siblings.
     const { context = read.object.context } = request;
     const merged = { ...asPutOf(request, value), context };
     const outcome = await this.#writeAndReplicate(merged, located, terms);
@@ -274,7 +281,10 @@ export class CoordinatedWrites {
     return saysPrevious ? { ...outcome, previous: value } : outcome;
   }
 
-  /** Everything for one other node leaves in one frame, so it gets all keys or none. */
+  /**
+   * Writes several keys atomically. All keys for a peer are sent in one frame, so the peer receives
+   * all of them or none.
+   */
   async #putAll(
     request: WriteRequest,
     { value, others }: PutAll,
@@ -307,7 +317,7 @@ export class CoordinatedWrites {
     return outcomes.find(({ kind }) => kind !== 'ok') ?? (outcomes[0] as WriteOutcome);
   }
 
-  /** The value that a read would return. Rejects with MERGE_FAILED. */
+  /** Returns the value that a read would return. Rejects with MERGE_FAILED. */
   async #mergedValue(
     { keyspace, at }: LocatedKey,
     object: StoredObject,
@@ -365,7 +375,7 @@ export class CoordinatedWrites {
     return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, onMissed };
   }
 
-  /** How transactions read and write single keys. */
+  /** Returns the operations with which transactions read and write single keys. */
   coordination(): Coordination {
     const locate = ({ keyspace: { number }, slot }: TransactionPlace, key: Buffer) => {
       const keyspace = this.#context.view.keyspace(number, slot);
@@ -388,7 +398,8 @@ export class CoordinatedWrites {
       },
       put: async (place, request, { need, deadlineMs, onMissed }) => {
         const located = locate(place, request.key);
-        // Also a former leader is a holder, and takes the place of nobody else.
+        // A former leader also counts as a replica here, and does not act as a fallback for another
+        // node.
         const { holders: primaries, keyspace } = located;
         const strict = { ...located, primaries, keyspace: { ...keyspace, isSloppy: false } };
         const terms = { need, deadlineMs, onMissed, targets: NOBODY };
@@ -398,7 +409,10 @@ export class CoordinatedWrites {
   }
 }
 
-/** Turns a new expiry of a merged value into a put of that value: no replica has stored it yet. */
+/**
+ * Turns an expiry change on a merged value into a put of that value, because no replica has stored
+ * the merged value yet.
+ */
 function asPutOf(request: WriteRequest, { value }: LiveValue): WriteRequest {
   const { change } = request;
   if (change.kind !== 'expire') return request;
@@ -412,7 +426,10 @@ function asDeleteOutcome(outcome: WriteOutcome): WriteOutcome {
   return isMiss ? { kind: 'condition-failed', previous: undefined } : outcome;
 }
 
-/** Outcome of a write that some replicas hold: it may or may not replace the old value. */
+/**
+ * Returns the outcome of a write that only some replicas stored: it may or may not replace the old
+ * value.
+ */
 function indeterminateOutcome(need: QuorumRequirement): WriteOutcome {
   return { kind: 'indeterminate', ...noProgress(need) };
 }

@@ -1,8 +1,8 @@
-// The coordinator runs one client request from top to bottom. As a rule it is a primary of the key:
-// it assigns the dot of a write and counts the answers of the replicas. A node that is not a
+// The coordinator runs one client request from start to finish. It is usually a primary of the key:
+// it assigns the dot of a write and counts the responses of the replicas. A node that is not a
 // primary forwards the request once, to the first primary that seems alive, in its own data center
-// if possible. When no primary seems alive, fallbacks coordinate the requests that need none: reads
-// of the copies that fallbacks hold, and plain puts, which they store with hints.
+// if possible. When no primary seems alive, fallbacks coordinate the requests that need no primary:
+// reads of the copies that fallbacks hold, and unconditional puts, which they store with hints.
 //
 //   GET  quorum read → live values
 //   PUT  (quorum read, if the outcome depends on the old value) → new dot, write to the local copy
@@ -84,7 +84,7 @@ export class Coordinator {
     this.transactor = new Transactor(context, this.#writer.coordination());
   }
 
-  /** Those of this node over slots of linearizable keyspaces. */
+  /** This node's leaderships of slots in linearizable keyspaces. */
   get reigns(): Reigns {
     return this.#linear.reigns;
   }
@@ -102,7 +102,7 @@ export class Coordinator {
     return this.#forwarder.hedger;
   }
 
-  /** Those of other nodes, for batches and for requests of linearizable keyspaces. */
+  /** The clocks of other nodes, used for batches and for requests in linearizable keyspaces. */
   get leaderClocks(): LeaderClocks {
     return this.#linear.clocks;
   }
@@ -113,7 +113,10 @@ export class Coordinator {
     this.#forwarder.extend();
   }
 
-  /** Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE (of R). */
+  /**
+   * Reads a key. Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE (for
+   * R).
+   */
   get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
     const located = this.#placement.locate(request);
     if (located.keyspace.isLinearizable) return this.#linear.get(request, placeOf(located));
@@ -125,8 +128,8 @@ export class Coordinator {
   }
 
   /**
-   * Runs a read that another node forwarded. Undefined if this node may not coordinate it: no
-   * request is forwarded twice.
+   * Runs a read that another node forwarded. Returns undefined if this node may not coordinate it,
+   * because no request is forwarded twice.
    */
   getForwarded(request: GetRequest): MaybePromise<GetOutcome | undefined> {
     const located = this.#placement.locate(request);
@@ -171,9 +174,9 @@ export class Coordinator {
   }
 
   /**
-   * Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE (of W),
-   * BAD_CONTEXT, TOO_MANY_SIBLINGS, VALUE_TOO_LARGE and MERGE_FAILED (for changes that use the old
-   * value).
+   * Writes a key. Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE
+   * (for W), BAD_CONTEXT, TOO_MANY_SIBLINGS, VALUE_TOO_LARGE and MERGE_FAILED (for changes that use
+   * the old value).
    *
    * A write whose outcome depends on the old value runs on the first live primary, so that two such
    * writes of a key run one after the other. SET NX therefore succeeds once, as long as the nodes
@@ -189,7 +192,7 @@ export class Coordinator {
     if (asking !== undefined) return asking.then(() => this.write(request, endMs));
     const { change } = request;
     if (change.kind === 'edit' || change.kind === 'put-all') {
-      // Whoever leads the slot now, or after the next failure.
+      // Check the current leader of the slot and every node that could take over after a failure.
       const isKnown = this.#edits.isAt(this.#placement.coordinators(located));
       if (change.kind === 'put-all') {
         if (!isKnown) return { kind: 'not-applied', ...noProgress(need), why: OLD_RELEASE };
@@ -215,7 +218,10 @@ export class Coordinator {
     }
   }
 
-  /** Undefined unless the write has to wait until it is known who takes edits. */
+  /**
+   * Returns a promise if the write must wait until it is known which nodes support
+   * read-modify-writes.
+   */
   #whenEditsKnown({ change }: WriteRequest, { at }: LocatedKey): Promise<unknown> | undefined {
     const isEdit = change.kind === 'edit' || change.kind === 'put-all';
     return isEdit ? this.#edits.whenKnown(at) : undefined;
@@ -234,8 +240,8 @@ export class Coordinator {
   }
 
   /**
-   * Runs a write that another node forwarded, `lateMs` after its client began to wait; undefined as
-   * in getForwarded().
+   * Runs a write that another node forwarded, `lateMs` after its client began to wait. Returns
+   * undefined if this node may not coordinate it.
    */
   writeForwarded(request: WriteRequest, lateMs: number): MaybePromise<WriteOutcome | undefined> {
     const located = this.#placement.locate(request);
@@ -245,7 +251,8 @@ export class Coordinator {
     const asking = this.#whenEditsKnown(request, located);
     if (asking !== undefined) return asking.then(() => this.writeForwarded(request, lateMs));
     const { keyspace, at } = located;
-    // The sender may take this node for the leader by a topology that one of the two has not taken.
+    // The sender may consider this node the leader based on a topology that only one of the two
+    // nodes has adopted.
     const isOpen = isContested(this.#context.view, keyspace, at.slot);
     if (isOpen && this.#placement.belongsToLeader(request, located)) return undefined;
     return this.#placement.takesForwarded(located)
@@ -261,7 +268,10 @@ export class Coordinator {
     return orAgain(this.#context, run, (untilMs) => this.transact(request, untilMs), endMs);
   }
 
-  /** Runs a transaction that another node forwarded; undefined if this node does not lead. */
+  /**
+   * Runs a transaction that another node forwarded. Returns undefined if this node is not the
+   * leader.
+   */
   async transactForwarded(
     request: TransactionRequest,
     lateMs: number,
@@ -272,8 +282,9 @@ export class Coordinator {
   }
 
   /**
-   * Repeats a delete that the member `lost` may have executed, at the primaries after it. The
-   * request must have `before`, so that it spares what was written since the first attempt.
+   * Retries a delete that the member `lost` may have executed, on the primaries that follow that
+   * member. The request must have `before`, so that it does not delete anything written since the
+   * first attempt.
    */
   retryDelete(request: WriteRequest, lost: MemberIndex): Promise<WriteOutcome> {
     const located = this.#placement.locate(request, true);
@@ -309,11 +320,14 @@ export class Coordinator {
       inOrder,
     );
     if (outcome.kind !== 'not-applied' || asked !== located.primaries) return outcome;
-    // If the primaries have turned out to be down, fallbacks coordinate: try those.
+    // If the primaries have turned out to be down, retry with fallbacks as coordinators.
     return this.#placement.coordinators(located) === asked ? outcome : this.write(request);
   }
 
-  /** The local disk refused the write and nothing was written: tries the other coordinators. */
+  /**
+   * Tries the other coordinators after the local disk has rejected a write without storing
+   * anything.
+   */
   async #writeAtAnotherNode(
     request: WriteRequest,
     located: LocatedKey,
@@ -324,7 +338,8 @@ export class Coordinator {
     const { view } = this.#context;
     const { keyspace } = located;
     const why = { code: error.code, message: lineOf(error) };
-    // A busy leader goes on with the writes that it has accepted, so no other node may decide.
+    // An overloaded leader still executes the writes that it has accepted, so no other node may
+    // decide.
     if (error.code === 'OVERLOADED' && needsRead(request)) {
       return { kind: 'not-applied', ...noProgress(need), why } as const;
     }

@@ -5,7 +5,7 @@
 //   entry   u32 hash of the key, its low byte replaced by the frequency · u32 time of the last use
 //
 // The low bits of the hash select the bucket, so no part of the hash is lost. Keys with the same
-// hash share an entry, which can only keep a cold key for longer.
+// hash share an entry, which at worst keeps a cold key for longer.
 //
 // The frequency is the counter of Redis' LFU (redis.io, "Key eviction"), with its default
 // parameters: it grows logarithmically, and falls by one for each minute without a use.
@@ -20,19 +20,22 @@ const WAYS = 8;
 const BUCKETS_MIN = 256;
 
 const INITIAL_FREQUENCY = 5;
-/** The first use may be the miss before the key is written, so the second always counts too. */
+/**
+ * The first access may be the miss before the key is written, so the second access always counts
+ * too.
+ */
 const FIRST_USE_FREQUENCY = INITIAL_FREQUENCY + 1;
 const FREQUENCY_MAX = 255;
 const LOG_FACTOR = 10;
 const DECAY_MS = 60_000;
-/** Times are kept modulo this many milliseconds: 49 days. */
+/** Times are stored modulo this many milliseconds (49 days). */
 const TIME_RANGE = 2 ** 32;
 const AHEAD_MS_MAX = 600_000;
 
 /** A key within a larger buffer. */
 export type KeyBytes = Pick<ByteSpan, 'bytes' | 'from' | 'length'>;
 
-/** FNV-1a with the finalizer of MurmurHash3. Never 0. */
+/** Hashes a key with FNV-1a and the finalizer of MurmurHash3. Never returns 0. */
 export function hashKey(keyspace: number, { bytes, from, length }: KeyBytes): number {
   let hash = 0x811c9dc5 ^ Math.imul(keyspace, 0x9e3779b1);
   for (let at = from; at < from + length; at++) {
@@ -73,7 +76,7 @@ export class AccessTable {
     return this.#words.byteLength;
   }
 
-  /** `nowMs` is monotonic time. */
+  /** Records an access. `nowMs` is monotonic time. */
   record(hash: number, nowMs: number): void {
     const words = this.#words;
     let at = this.#find(hash);
@@ -90,7 +93,7 @@ export class AccessTable {
     return { idleMs: this.#idleAt(at, nowMs), frequency: this.#frequencyAt(at, nowMs) };
   }
 
-  /** Index of the first word of the entry; -1 if there is none. */
+  /** Returns the index of the entry's first word, or -1 if there is no entry. */
   #find(hash: number): number {
     const words = this.#words;
     const first = (hash & this.#bucketMask) * WAYS * 2;
@@ -116,7 +119,7 @@ export class AccessTable {
     return found;
   }
 
-  /** 0 for a use shortly after `nowMs`. */
+  /** Returns the idle time of an entry, or 0 if its last access is shortly after `nowMs`. */
   #idleAt(at: number, nowMs: number): number {
     const idleMs = (Math.floor(nowMs) - (this.#words[at + 1] as number)) >>> 0;
     return idleMs > TIME_RANGE - AHEAD_MS_MAX ? 0 : idleMs;

@@ -1,9 +1,10 @@
 // Evicts one key: a replicated delete of exactly the version that this node holds.
 //
-// The tombstone does not get the present time. It inherits the origin of that version and takes the
-// next time after it (causality/origin.ts), so it is ordered directly behind the version. Every
-// later write therefore wins over the eviction, even a write that this node has not received yet.
-// Otherwise the tombstone is like any other: it reaches all holders, by hints or repair if need be.
+// The tombstone does not get the current time. It inherits the origin of the evicted version and
+// takes the next time after it (causality/origin.ts), so it is ordered directly after that version.
+// Every later write therefore wins over the eviction, even a write that this node has not received
+// yet. Otherwise it is an ordinary tombstone: it reaches all replicas, by hints or repair if
+// necessary.
 
 import { latestOf } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
@@ -20,7 +21,10 @@ import { KeyFacts } from './key-lists.ts';
 import { describeObject, hasExpired } from './slot-ledger.ts';
 import { type Candidate, isEvictable } from './victims.ts';
 
-/** Before every write, so that the successor of a version gets the least possible time. */
+/**
+ * A time earlier than every write, so that the successor of a version gets the smallest possible
+ * time.
+ */
 const EARLIEST_TIME = 0;
 const DELETE = [{ kind: 'delete' }] as const;
 const OUTDATED = Promise.resolve({ kind: 'condition-failed', previous: undefined } as const);
@@ -37,7 +41,7 @@ export class KeyEvictor {
 
   /**
    * Writes the local tombstone, unless the key has changed since it was chosen. Resolves with
-   * undefined if nothing was written. Throws or rejects as Engine.write.
+   * undefined if nothing was written. Throws or rejects with the errors of Engine.write.
    */
   write(victim: Candidate, policy: EvictionPolicy) {
     const { replica, view } = this.#context;
@@ -48,15 +52,15 @@ export class KeyEvictor {
   }
 
   /**
-   * Sends the tombstone to the other holders, in a batch with others. Resolves with false if one of
-   * them knew a write that this node lacked: a newer value, or an earlier eviction of the key.
+   * Sends the tombstone to the other replicas in a batch. Resolves with false if a replica knew a
+   * write that this node was missing: a newer value, or an earlier eviction of the key.
    */
   async replicate(at: Candidate, minted: Minted): Promise<boolean> {
     const { clock, requestMs, view } = this.#context;
     const { ownDisk, stores: batches } = this.#coordinator;
     const keyspace = view.keyspace(at.keyspace, at.slot);
     const holders = view.holders(keyspace, at.slot);
-    // The slot has moved away while the copy was read from the disk.
+    // The slot has migrated away while the copy was being read from disk.
     if (!holders.includes(view.self)) return false;
     const write = new ReplicatedWrite(this.#context, minted, {
       ...{ keyspace, at, holders, own: view.self, ownDisk, batches },
@@ -71,7 +75,7 @@ export class KeyEvictor {
     const { actor, replica, view } = this.#context;
     if (object === undefined || replica.learnContext(object.context) || actor.isStale) return false;
     if (view.leader(view.keyspace(victim.keyspace), victim.slot) !== view.self) return false;
-    // Another node has the keyspace as a linearizable one.
+    // Another node has configured the keyspace as linearizable.
     if (view.isOverruled(victim.keyspace)) return false;
     const facts = this.#facts;
     facts.key.pointAt(victim.key);

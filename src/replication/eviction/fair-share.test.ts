@@ -8,7 +8,7 @@ const usage = (slots: number, bytes: number, volatileBytes = 0) => {
 };
 const LRU = { bytes: 1_000, policy: 'allkeys-lru' } as const;
 
-test('a node gets its share, and what the others leave unused', () => {
+test('a node gets its share plus whatever the other nodes leave unused', () => {
   equal(allowance(LRU, usage(4096, 900), [usage(12_288, 9_000)]), 250);
   equal(allowance(LRU, usage(4096, 900), [usage(12_288, 100)]), 900);
   equal(allowance(LRU, usage(4096, 900), []), 250, 'slots without a report keep their share');
@@ -20,7 +20,7 @@ test('keys that may not be evicted take room from the other nodes', () => {
   equal(allowance(limit, usage(8192, 900, 100), [usage(8192, 600, 600)]), 800);
 });
 
-test('what all nodes keep is the limit, or everything if that is less', () => {
+test('the nodes together keep the limit, or all data if that is less', () => {
   const sizes = fc.array(fc.nat(1_000), { minLength: 4, maxLength: 4 });
   fc.assert(
     fc.property(sizes, (bytes) => {

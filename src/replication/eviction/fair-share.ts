@@ -1,6 +1,7 @@
 // Divides a size limit among the nodes by max-min fairness. Each node evicts only in the slots that
-// it leads, and its fair share follows their number. What some nodes leave unused goes to the
-// others, so nothing is evicted while the cluster as a whole is within its limit.
+// it leads, and its fair share is proportional to their number. Capacity that some nodes leave
+// unused goes to the other nodes, so nothing is evicted while the cluster as a whole is within its
+// limit.
 //
 // The result does not depend on how far the other nodes are above their shares. So a node that is
 // slow to evict, or a report that is out of date, never makes another node evict more.
@@ -9,7 +10,7 @@ import { SLOT_COUNT } from '../../base/ids.ts';
 import type { EvictionPolicy } from '../../protocol/size-limit.ts';
 import type { Usage } from '../../protocol/usage-messages.ts';
 
-/** Enough halvings for an error of less than a byte. */
+/** Number of bisection steps, enough for an error of less than one byte. */
 const BISECTIONS = 60;
 
 /** The part of a usage that the policy may not evict. */

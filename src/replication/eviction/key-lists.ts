@@ -1,24 +1,25 @@
-// In-memory lists of the live keys of slots, with what eviction needs to know of each key. Without
-// a list, choosing keys means to scan the slot in the engine, past the tombstones of all earlier
-// evictions that are not purged yet. Lists are a cache: they exist as far as their budget allows.
+// In-memory lists of the live keys of slots, with the metadata that eviction needs for each key.
+// Without a list, choosing victims requires scanning the slot in the engine, past all unpurged
+// tombstones of earlier evictions. The lists are a cache: they exist only as far as their memory
+// budget allows.
 //
-// The list of a slot is one buffer of records, so no object exists for a key:
+// The list of a slot is a single buffer of records, which avoids allocating an object per key:
 //
 //   u32 hash · u32 counted bytes · f64 time of the write · f64 expiry · u16 key length · key
 
 import { ByteSpan } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 
-/** The facts of a live key. One object is reused for many keys. */
+/** The eviction metadata of a live key. One object is reused for many keys. */
 export class KeyFacts {
   readonly key = new ByteSpan();
-  /** See hashKey(). */
+  /** The key's hash, from hashKey(). */
   hash = 0;
-  /** What the key counts towards the limit; 0 if it is deleted. */
+  /** Number of bytes that the key counts towards the limit, or 0 if it is deleted. */
   bytes = 0;
-  /** Milliseconds since 1970. */
+  /** Time of the write in milliseconds since 1970. */
   writtenMs = 0;
-  /** Milliseconds since 1970; 0: never. */
+  /** Expiry time in milliseconds since 1970, or 0 for never. */
   expiresAt = 0;
 }
 
@@ -29,9 +30,12 @@ export interface ListBudget {
 }
 
 const [BYTES_AT, WRITTEN_AT, EXPIRY_AT, LENGTH_AT, KEY_AT] = [4, 8, 16, 24, 26];
-/** A write searches the list of its slot, so a list may not be long: about 1,500 keys. */
+/**
+ * Maximum size of a list (about 1,500 keys). Lists must be short because every write searches its
+ * slot's list.
+ */
 const LIST_BYTES_MAX = 64 * 1024;
-/** The objects behind a buffer. */
+/** Memory overhead of the JavaScript objects behind a buffer. */
 const LIST_OVERHEAD_BYTES = 256;
 const GROWTH = 1.5;
 const FIRST_BYTES = 192;
@@ -131,7 +135,7 @@ export class KeyLists {
     const size = Math.max(bytes, FIRST_BYTES, Math.ceil(before * GROWTH));
     const budget = this.#budget;
     if (bytes > LIST_BYTES_MAX || budget.usedBytes + size - before > budget.bytesMax) return false;
-    // Not from the shared pool, of which a small buffer would keep 8 KB alive.
+    // Avoid the shared buffer pool, because a small buffer would keep 8 KB of it alive.
     const larger = Buffer.allocUnsafeSlow(size);
     list.buffer.copy(larger, 0, 0, list.length);
     list.buffer = larger;
@@ -140,7 +144,7 @@ export class KeyLists {
   }
 }
 
-/** The offset of the key's record, or the length of the list. */
+/** Returns the offset of the key's record, or the length of the list if there is none. */
 function find({ buffer, length }: List, { hash, key }: KeyFacts): number {
   let at = 0;
   while (at < length) {

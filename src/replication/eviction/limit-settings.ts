@@ -1,6 +1,6 @@
-// The limit of the Redis databases: the configured values, overridden by what CONFIG SET has
-// changed. Each changed field is a last-writer-wins register, so a change needs no quorum. Nodes
-// send each other all registers in every exchange (usage-exchange.ts), and keep them on disk.
+// The size limit of the Redis databases: the configured values, overridden by changes made with
+// CONFIG SET. Each changed field is a last-writer-wins register, so a change needs no quorum. Nodes
+// send each other all registers in every exchange (usage-exchange.ts), and store them on disk.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import {
@@ -15,9 +15,9 @@ import {
   writeRegisters,
 } from '../../protocol/usage-messages.ts';
 
-/** Where the encoded registers outlast a restart. */
+/** The file that persists the encoded registers across restarts. */
 export interface SettingsFile {
-  /** The content at the start; undefined if nothing was ever saved. */
+  /** The file's content at startup, or undefined if nothing was ever saved. */
   readonly saved: Buffer | undefined;
   save(content: Buffer): Promise<void>;
 }
@@ -30,7 +30,7 @@ export class LimitSettings {
   #saved: readonly LimitRegister[];
   #saving: Promise<void> | undefined;
 
-  /** Throws BAD_BYTES. */
+  /** Throws BAD_BYTES if the saved registers cannot be decoded. */
   constructor(configured: SizeLimit, file: SettingsFile) {
     this.#configured = configured;
     this.#file = file;
@@ -52,7 +52,7 @@ export class LimitSettings {
     };
   }
 
-  /** The registers for a change at the common time `nowMs`. */
+  /** Returns the registers for a change made at cluster time `nowMs`. */
   registersFor(change: Partial<SizeLimit>, nowMs: number): LimitRegister[] {
     return LIMIT_FIELDS.flatMap((field) => {
       const given = change[field];
@@ -62,7 +62,7 @@ export class LimitSettings {
     });
   }
 
-  /** Returns whether any register has changed. */
+  /** Merges registers by last-writer-wins. Returns whether any local register has changed. */
   merge(registers: readonly LimitRegister[]): boolean {
     const before = this.#registers;
     for (const register of registers) {
@@ -74,7 +74,10 @@ export class LimitSettings {
     return this.#registers !== before;
   }
 
-  /** Resolves when the registers are durable; undefined if they are. Rejects as the disk does. */
+  /**
+   * Resolves when the registers are durable, and rejects on a disk error. Returns undefined if they
+   * are already durable.
+   */
   whenSaved(): Promise<void> | undefined {
     if (this.#saved === this.#registers) return undefined;
     this.#saving ??= this.#save().finally(() => {

@@ -1,6 +1,6 @@
-// The keys under one size limit: those of all Redis databases, or those of one keyspace with a
-// limit of its own. This file decides whether a write has room, and evicts from the slots that this
-// node leads. Since a slot has one leader, each key is evicted and counted once.
+// Manages the keys under one size limit: the keys of all Redis databases, or of one keyspace that
+// has its own limit. This file decides whether there is room for a write, and evicts from the slots
+// that this node leads. Because a slot has one leader, each key is evicted and counted once.
 
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -19,35 +19,41 @@ export interface LimitedKeysDependencies {
   readonly evictor: KeyEvictor;
   readonly budget: ListBudget;
   table(): AccessTable | undefined;
-  /** Whether this node knows the present settings, and which members are alive. */
+  /** Whether this node knows the current settings and which members are alive. */
   mayEvict(): boolean;
-  /** Resolves when the other nodes have reported their usage and accesses, or are late. */
+  /** Resolves when the other nodes have reported their usage and accesses, or have timed out. */
   refresh(): Promise<void>;
   onEvicted(keyspace: KeyspaceNumber, key: Buffer): void;
 }
 
 const MIB = 1024 * 1024;
-/** Eviction goes this far below the allowance, so that keys are evicted in batches. */
+/** Eviction continues to this fraction below the allowance, so that keys are evicted in batches. */
 const HEADROOM_SHARE = 0.01;
 const HEADROOM_BYTES_MAX = MIB;
-/** Writes wait while the keys exceed their limit by more than this. */
+/** Writes wait while the keys exceed their limit by more than this fraction. */
 const OVERSHOOT_SHARE = 0.05;
 const OVERSHOOT_BYTES_MIN = MIB;
-/** Evictions in one turn of the event loop, and batches of them that may be unconfirmed. */
+/** Maximum number of evictions per event-loop tick, and of unacknowledged eviction batches. */
 const BATCH_KEYS = 512;
 const BATCHES_IN_FLIGHT = 8;
-/** Older candidates are dropped when eviction resumes, since better ones may have been written. */
+/**
+ * Candidates older than this are discarded when eviction resumes, because better victims may have
+ * been written since.
+ */
 const CANDIDATE_MS = 1_000;
-/** Work of one step of measuring (SlotLedger.measure), and the pause after it. */
+/** Amount of work in one measuring step (SlotLedger.measure), and the pause after each step. */
 const STEP_WORK = 16_384;
 const STEP_PAUSE_MS = 2;
-/** Measuring goes on, before any live key is evicted, while it finds this share expired. */
+/**
+ * Measuring continues, before any live key is evicted, as long as it finds at least this fraction
+ * expired.
+ */
 const EXPIRED_SHARE_MIN = 0.05;
 /** Interval at which an idle cluster looks for expired keys. */
 const MEASURE_MS = 250;
 
 export class LimitedKeys {
-  /** See Usage.scope. */
+  /** Identifies the limit in usage reports (see Usage.scope). */
   readonly scope: number;
   readonly keyspaces: readonly KeyspaceNumber[];
   /** Number of keys that this node has evicted since it started. */
@@ -58,13 +64,16 @@ export class LimitedKeys {
   readonly #context: ReplicationContext;
   readonly #sampler: VictimSampler;
   #limit = NO_SIZE_LIMIT;
-  /** By keyspace, for those that have ever held a key. Empty without a limit. */
+  /** The ledger of each keyspace that has ever held a key. Empty if there is no limit. */
   readonly #ledgers = new Map<KeyspaceNumber, SlotLedger>();
   #ledSlots = 0;
   #others: readonly Usage[] = [];
-  /** The whole cluster's figures at the last exchange. */
+  /** The whole cluster's usage at the last exchange. */
   readonly #total = { bytes: 0, pinnedBytes: 0 };
-  /** Growth of this node's copies since it started, and the part of it that `#total` includes. */
+  /**
+   * Growth of the local copies since the node started, and the part of that growth that `#total`
+   * includes.
+   */
   readonly #growth = { bytes: 0, pinnedBytes: 0 };
   #growthInTotal = { ...this.#growth };
   /** The total at which writes were last admitted although the keys were far above their limit. */
@@ -107,12 +116,12 @@ export class LimitedKeys {
     return this.#ledgers.size;
   }
 
-  /** An estimate for the whole cluster; 0 without a limit. */
+  /** Estimated size of the keys in the whole cluster, or 0 if there is no limit. */
   get usedBytes(): number {
     return Math.max(0, this.#total.bytes + this.#growth.bytes - this.#growthInTotal.bytes);
   }
 
-  /** Whether what cannot be evicted leaves no room for another key. */
+  /** Whether the keys that cannot be evicted leave no room for another key. */
   get isFull(): boolean {
     const growth = this.#growth.pinnedBytes - this.#growthInTotal.pinnedBytes;
     const { bytes } = this.#limit;
@@ -136,8 +145,9 @@ export class LimitedKeys {
   }
 
   /**
-   * Whether writes that wait may go on. Far above the limit, as after it was lowered, they may
-   * whenever eviction has made up for the writes that were admitted before.
+   * Returns whether waiting writes may proceed. When usage is far above the limit, for example
+   * after the limit was lowered, they may proceed whenever eviction has made up for the previously
+   * admitted writes.
    */
   admitWaiting(): boolean {
     const { isFarAbove, usedBytes } = this;
@@ -146,7 +156,7 @@ export class LimitedKeys {
     return true;
   }
 
-  /** Records a write to a copy of this node. Call it only while there is a limit. */
+  /** Records a write to a local copy. Call this only while there is a limit. */
   note(keyspace: KeyspaceNumber, slot: Slot, before: KeyFacts, after: KeyFacts): void {
     const pinnedGrowth = this.#pinned(after) - this.#pinned(before);
     const ledger = this.#ledgers.get(keyspace) ?? this.#openLedger(keyspace);
@@ -165,7 +175,9 @@ export class LimitedKeys {
     for (const ledger of this.#ledgers.values()) ledger.followLeaders();
   }
 
-  /** Notices what has changed without a report: a start, a flush, a slot that has moved. */
+  /**
+   * Detects changes that were not reported to the ledgers: a restart, a flush, or a slot migration.
+   */
   reconcile(): void {
     if (this.#limit.bytes === 0) return;
     for (const keyspace of this.keyspaces) {
@@ -175,7 +187,10 @@ export class LimitedKeys {
     }
   }
 
-  /** The usage for other nodes, which would evict live keys to make up for expired ones. */
+  /**
+   * Returns the usage to report to other nodes. Expired keys are excluded first, because other
+   * nodes would otherwise evict live keys to make up for them.
+   */
   report(): Usage {
     for (const ledger of this.#ledgers.values()) ledger.dropExpired(STEP_WORK);
     return this.#ownUsage();
@@ -195,7 +210,9 @@ export class LimitedKeys {
     return { own: this.report(), growth: { ...this.#growth } };
   }
 
-  /** Takes the usage of the other nodes, and starts to evict or to measure if that is needed. */
+  /**
+   * Applies the usage reports of the other nodes, and starts evicting or measuring if necessary.
+   */
   takeReports(others: readonly Usage[], { own, growth }: ReturnType<typeof this.beginExchange>) {
     const { bytes, policy } = this.#limit;
     const all = bytes === 0 ? [] : [own, ...others];
@@ -222,7 +239,10 @@ export class LimitedKeys {
     return ledger;
   }
 
-  /** By how many bytes the slots of this node exceed their allowance, less the headroom if any. */
+  /**
+   * Returns the number of bytes by which this node's slots exceed their allowance, reduced by the
+   * headroom if requested.
+   */
   #excessBytes(hasHeadroom: boolean): number {
     const { bytes, policy } = this.#limit;
     if (bytes === 0 || !this.#dependencies.mayEvict()) return 0;
@@ -232,7 +252,10 @@ export class LimitedKeys {
     return own.bytes - Math.max(allowed - headroom, pinnedBytes(policy, own));
   }
 
-  /** The only caller of SlotLedger.measure, so that measurements never overlap. */
+  /**
+   * Runs the measure-and-evict loop. It is the only caller of SlotLedger.measure, so measurements
+   * never overlap.
+   */
   async #work(): Promise<void> {
     const { clock, log } = this.#context;
     this.#isWorking = true;
@@ -261,7 +284,10 @@ export class LimitedKeys {
     }
   }
 
-  /** Measures slots that are due. Returns what kind of slots it is worth going on for. */
+  /**
+   * Measures the slots that are due. Returns the kind of slots for which measuring should continue,
+   * or false.
+   */
   async #measureStep(): Promise<'expired' | 'unknown' | false> {
     const { clock, view } = this.#context;
     const ledgers = [...this.#ledgers.values()];
@@ -288,7 +314,10 @@ export class LimitedKeys {
     return hasExpired ? 'expired' : 'unknown';
   }
 
-  /** Returns whether it is worth going on. Rejects as Engine.write. */
+  /**
+   * Evicts one batch of keys. Returns whether eviction should continue. Rejects with the errors of
+   * Engine.write.
+   */
   async #evictBatch(): Promise<boolean> {
     const { evictor, table } = this.#dependencies;
     const limit = this.#limit;

@@ -1,10 +1,11 @@
-// Size limits and eviction on one node (docs/cache.md), as servers and other nodes see them.
+// Size limits and eviction on one node (docs/cache.md): the interface for the servers and for other
+// nodes.
 //
 //   writes to copies ──► slot-ledger ──► usage-exchange ◄──► other nodes
 //   reads of clients ──► access-table ◄───────┘ │
 //                             └──► victims ◄── fair-share ──► evict-key ──► replicated tombstones
 //
-// limited-keys.ts drives these parts for one limit. Without a limit none of them runs.
+// limited-keys.ts drives these components for one limit. Without a limit none of them runs.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -36,35 +37,41 @@ import { describeObject, describePlain, LEDGER_BYTES } from './slot-ledger.ts';
 import { UsageExchange } from './usage-exchange.ts';
 
 export interface LimitStatus extends SizeLimit {
-  /** Undefined for the limit that the Redis databases share. */
+  /** The limited keyspace, or undefined for the limit that the Redis databases share. */
   readonly keyspace: KeyspaceNumber | undefined;
-  /** The size of the keys in the whole cluster; 0 without a limit, since nothing is counted. */
+  /**
+   * Size of the keys in the whole cluster, or 0 if there is no limit, because nothing is counted
+   * then.
+   */
   readonly usedBytes: number;
-  /** Keys that this node has evicted since it started. */
+  /** Number of keys that this node has evicted since it started. */
   readonly evictedKeys: number;
 }
 
-/** Size limits as the servers see them. */
+/** The size-limit interface that the servers use. */
 export interface Limits {
   /** Whether any keyspace has a limit, or a policy for which accesses are recorded. */
   readonly isOn: boolean;
-  /** The shared limit first, then those of single keyspaces. */
+  /** Returns the status of the shared limit, followed by the limits of individual keyspaces. */
   statuses(): readonly [LimitStatus, ...LimitStatus[]];
   /** The limit that applies to the keyspace. */
   limitOf(keyspace: KeyspaceNumber): SizeLimit;
-  /** Resolves when statuses() is up to date; undefined if there is no limit. */
+  /** Resolves when statuses() is up to date. Returns undefined if there is no limit. */
   refresh(): Promise<void> | undefined;
-  /** Changes the shared limit on all nodes. Rejects with BAD_OPTION, and as the disk does. */
+  /** Changes the shared limit on all nodes. Rejects with BAD_OPTION or a disk error. */
   change(change: Partial<SizeLimit>): Promise<void>;
-  /** Records that a client uses a key. A SET needs no record: the copy has its time. */
+  /**
+   * Records a client's access to a key. A SET needs no record, because the copy stores its write
+   * time.
+   */
   touch(keyspace: KeyspaceNumber, key: KeyBytes): void;
-  /** What is known of the use of a key that was written `ageMs` ago. */
+  /** Returns the known access statistics of a key that was written `ageMs` ago. */
   accessesOf(keyspace: KeyspaceNumber, key: Buffer, ageMs: number): Promise<KeyAccesses>;
-  /** Whether a write that adds data may begin at once. If not, awaitRoom() decides. */
+  /** Whether a write that adds data may begin immediately. If not, awaitRoom() decides. */
   hasRoom(keyspace: KeyspaceNumber): boolean;
   /** Whether the limit is reached and nothing can be evicted, as far as this node knows. */
   isFull(keyspace: KeyspaceNumber): boolean;
-  /** Waits for eviction. Resolves with the error that refuses the write, if any. */
+  /** Waits for eviction. Resolves with the error that rejects the write, if any. */
   awaitRoom(keyspace: KeyspaceNumber): Promise<KvorumError | undefined>;
 }
 
@@ -86,13 +93,13 @@ const EVICTION_IS_BEHIND = new KvorumError(
   'Nothing was written. Try again; if it lasts, see the logs of the nodes.',
 );
 
-/** The longest wait of a write for eviction. */
+/** Maximum time that a write waits for eviction. */
 const ROOM_MS = 2_000;
-/** Pause between the rounds for which writes wait. */
+/** Pause between exchange rounds while writes are waiting. */
 const ROOM_POLL_MS = 2;
-/** Eviction waits no longer than this for the accesses that other nodes have seen. */
+/** Maximum time that eviction waits for the accesses that other nodes have seen. */
 const REFRESH_MS = 25;
-/** The same for the figures of INFO. */
+/** Maximum time that INFO waits for the usage of other nodes. */
 const STATUS_MS = 100;
 
 /** The limits of a store without a node. */
@@ -118,12 +125,14 @@ export class SizeLimits implements Limits, SizeListener {
   readonly #shared: LimitedKeys;
   readonly #all: readonly LimitedKeys[];
   readonly #byKeyspace: (LimitedKeys | undefined)[] = [];
-  /** The wait that all waiting writes of a limit share, so that they keep their order. */
+  /**
+   * Maps a limit to the promise that all its waiting writes share, so that they keep their order.
+   */
   readonly #waits = new Map<LimitedKeys, Promise<KvorumError | undefined>>();
   #table: AccessTable | undefined;
   readonly #before = new KeyFacts();
   readonly #after = new KeyFacts();
-  /** The topology and the live members that the ledgers follow. */
+  /** Identifies the topology and the set of live members on which the ledgers are based. */
   #leadersTag = '';
   #reconciledSequence = -1;
   #isClosed = false;
@@ -190,13 +199,15 @@ export class SizeLimits implements Limits, SizeListener {
   async change(change: Partial<SizeLimit>): Promise<void> {
     const { peers, view } = this.#context;
     if (peers.allSupport('size-limits') === false) {
-      // Programs state what they rely on, also during an upgrade.
+      // Allow a change that has no effect, because applications set the values that they rely on,
+      // even during an upgrade.
       const { limit } = this.#settings;
       if (LIMIT_FIELDS.every((field) => (change[field] ?? limit[field]) === limit[field])) return;
       const why = 'a node runs a release without size limits, so nothing was changed';
       throw new KvorumError('BAD_OPTION', why, 'Update all nodes first.');
     }
-    // A change must be later than those that this node has missed, whatever the clocks say.
+    // Refresh first, because a change must be ordered after any change that this node has missed,
+    // regardless of clocks.
     await this.#exchange.refresh();
     this.#settings.merge(this.#settings.registersFor(change, view.wallMs()));
     this.#applySettings();
@@ -208,7 +219,7 @@ export class SizeLimits implements Limits, SizeListener {
     const { clock, view } = this.#context;
     const hash = hashKey(keyspace, key);
     const slot = slotOfBytes(key.bytes, key.from, key.length);
-    // All holders record it, since any of them may lead the slot next.
+    // All replicas record the access, because any of them may become the next slot leader.
     for (const member of view.holders(view.keyspace(keyspace), slot)) {
       if (member === view.self) this.#table?.record(hash, clock.monotonicMs());
       else this.#exchange.queueAccess(member, hash);
@@ -242,7 +253,8 @@ export class SizeLimits implements Limits, SizeListener {
   async awaitRoom(keyspace: KeyspaceNumber): Promise<KvorumError | undefined> {
     const keys = this.#byKeyspace[keyspace];
     if (keys === undefined) return undefined;
-    // The estimate may be out of date: a client has just deleted keys through another node.
+    // The estimate may be stale, for example if a client has just deleted keys through another
+    // node.
     await this.#exchange.refresh();
     if (keys.isFull) return OUT_OF_MEMORY;
     let wait = this.#waits.get(keys);
@@ -273,7 +285,10 @@ export class SizeLimits implements Limits, SizeListener {
     this.#note(keys, at);
   }
 
-  /** Answers the node with the number `asker`, once the settings that it has sent are durable. */
+  /**
+   * Handles a usage request from the node numbered `sender`. Responds once the settings in the
+   * request are durable.
+   */
   answer(request: UsageRequest, asker: number): MaybePromise<UsageReply> {
     const { clock, view } = this.#context;
     this.#merge(request);
@@ -323,7 +338,7 @@ export class SizeLimits implements Limits, SizeListener {
     }
   }
 
-  /** A failure is logged, and every later exchange tries again. */
+  /** Saves the settings. A failure is logged, and every later exchange tries again. */
   #save(): Promise<void> | undefined {
     return this.#settings.whenSaved()?.catch((error) => {
       if (!(error instanceof KvorumError)) throw error;
@@ -383,7 +398,10 @@ export class SizeLimits implements Limits, SizeListener {
     };
   }
 
-  /** Right after a start a node would take itself for the leader of all its slots. */
+  /**
+   * Whether this node may evict. Right after a start it may not, because it would consider itself
+   * the leader of all its slots.
+   */
   #mayEvict(): boolean {
     const { view } = this.#context;
     let isAlone = true;

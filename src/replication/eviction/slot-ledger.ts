@@ -1,12 +1,12 @@
-// Counts the bytes of the live keys of one keyspace on this node, by slot. Every write adds its
-// difference. What no write reports is found by measuring the slot again:
+// Counts the bytes of the live keys of one keyspace on this node, per slot. Every write adds its
+// size difference. Changes that no write reports are found by measuring the slot again:
 //
 // - Keys expire. The ledger knows the next expiry of each slot.
-// - Keys are from before the start, or slots are dropped or copied as a whole. Then the number of
-//   keys that the ledger expects differs from the count of the engine.
+// - Keys predate the node's start, or whole slots are dropped or copied. The number of keys that
+//   the ledger expects then differs from the engine's count.
 //
-// Invariant: apart from expired keys, a slot that waits to be measured counts no more than it
-// holds. So a restart or a flush never causes an eviction.
+// Invariant: apart from expired keys, a slot that is waiting to be measured is never counted as
+// larger than it is. A restart or a flush therefore never causes an eviction.
 
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -20,24 +20,31 @@ import type { BaseContext } from '../replica/base-context.ts';
 import { hashKey } from './access-table.ts';
 import { KeyFacts, KeyLists, type ListBudget } from './key-lists.ts';
 
-/** Receives each live key of a slot. The facts are valid during the call. */
+/** Receives each live key of a slot. The facts are valid only during the call. */
 export type KeyVisitor = (facts: KeyFacts) => void;
 
 const NEVER = Number.POSITIVE_INFINITY;
 const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024, isSoundOnly: true };
-/** A larger slot that is written to during its scan is not scanned again for that reason. */
+/**
+ * A slot with more keys than this is not rescanned just because it was written to during its scan.
+ */
 const RESCANNED_KEYS_MAX = 1_000;
-/** Work is counted in keys read from a list. These are the costs of a scan in that unit. */
+/**
+ * Work is measured in units of one key read from a list. These constants give the cost of a scan in
+ * that unit.
+ */
 const SCAN_WORK = 64;
 const ENTRY_WORK = 4;
 const BYTES_PER_WORK = 1024;
-/** Pause before a slot that could not be read is tried again. */
+/** Delay before retrying a slot that could not be read. */
 const RETRY_MS = 10_000;
 
-/** Memory of a ledger without its lists. */
+/** Memory used by a ledger, excluding its lists. */
 export const LEDGER_BYTES = SLOT_COUNT * (4 * 8 + 4 + 1);
 
-/** Sets the facts that a copy determines. With siblings, the key lives as long as any of them. */
+/**
+ * Fills in `facts` from a stored object. A key with siblings lives as long as any of its siblings.
+ */
 export function describeObject(facts: KeyFacts, { siblings }: StoredObject): void {
   let [bytes, writtenMs, expiresAt] = [0, 0, 0];
   for (const sibling of siblings) {
@@ -86,11 +93,19 @@ export class SlotLedger {
   readonly #lists: KeyLists;
   readonly #bytes = new Float64Array(SLOT_COUNT);
   readonly #volatileBytes = new Float64Array(SLOT_COUNT);
-  /** From this time on the slot needs to be measured; 0 if its content is unknown. */
+  /**
+   * For each slot, the time from which it needs to be measured again, or 0 if its content is
+   * unknown.
+   */
   readonly #dueAt = new Float64Array(SLOT_COUNT).fill(NEVER);
-  /** Keys that had expired by this time are not counted. */
+  /**
+   * For each slot, the time of its last measurement. Keys that had expired by then are not counted.
+   */
   readonly #measuredAt: Float64Array;
-  /** What Engine.countOf() returns unless the slot was changed without a report. */
+  /**
+   * For each slot, the value that Engine.countOf() returns unless the slot has had an unreported
+   * change.
+   */
   readonly #expectedKeys = new Int32Array(SLOT_COUNT);
   readonly #isLed = new Uint8Array(SLOT_COUNT);
   /** No counted key expires before this time. */
@@ -120,7 +135,7 @@ export class SlotLedger {
     return Math.max(0, this.#bytes[slot] as number);
   }
 
-  /** Whether the slot holds expired keys, or has changed without a report. */
+  /** Whether the slot holds expired keys, or has had an unreported change. */
   isDue(slot: Slot, nowMs: number): boolean {
     const dueAt = this.#dueAt[slot] as number;
     // Only the leader needs to know what has expired.
@@ -155,7 +170,7 @@ export class SlotLedger {
     return added - removed;
   }
 
-  /** Takes the present leaders of the slots. */
+  /** Updates which slots this node currently leads. */
   followLeaders(): void {
     const { view } = this.#context;
     const keyspace = view.keyspace(this.keyspace);
@@ -169,7 +184,7 @@ export class SlotLedger {
     }
   }
 
-  /** Finds the slots that have changed without a report. Returns whether there are any. */
+  /** Finds the slots that have had unreported changes. Returns whether there are any. */
   reconcile(): boolean {
     const { engine } = this.#context;
     let hasFound = false;
@@ -187,7 +202,10 @@ export class SlotLedger {
     return hasFound;
   }
 
-  /** Stops counting the expired keys of slots that have lists, up to `workMax` of work. */
+  /**
+   * Stops counting the expired keys of slots that have lists, using at most `workMax` units of
+   * work.
+   */
   dropExpired(workMax: number): void {
     const nowMs = this.#context.view.wallMs();
     if (nowMs < this.#nextExpiry) return;
@@ -201,8 +219,8 @@ export class SlotLedger {
   }
 
   /**
-   * Counts the slot again, and shows its live keys to `visit`. Returns the work that this took, in
-   * keys of a list. Only one call may be in progress. Never rejects for a failing disk.
+   * Recounts the slot and passes its live keys to `visit`. Returns the units of work used. Only one
+   * call may be in progress. Never rejects because of a disk failure.
    */
   measure(slot: Slot, visit?: KeyVisitor): number | Promise<number> {
     return this.#lists.has(slot) ? this.#readList(slot, visit) : this.#scan(slot, visit);
@@ -250,7 +268,8 @@ export class SlotLedger {
       this.#expectedKeys[slot] = engine.countOf(keyspace, slot);
       if (scanning.hasChanged && tally.keys <= RESCANNED_KEYS_MAX) this.#dueAt[slot] = 0;
     } catch (error) {
-      // The disk is damaged, which other parts report and repair, or the node is closing.
+      // Either the node is closing, or the disk is corrupt, which other components report and
+      // repair.
       if (!(error instanceof KvorumError)) throw error;
       scanning.hasChanged = true;
       this.#dueAt[slot] = nowMs + RETRY_MS;
@@ -284,7 +303,10 @@ export class SlotLedger {
     this.#addToSums(slot, 1);
   }
 
-  /** Deleting keys from before the start can make the figures of a slot negative. */
+  /**
+   * Adds or subtracts a slot's counts. They are clamped, because deleting keys that predate the
+   * node's start can make them negative.
+   */
   #addToSums(slot: Slot, sign: 1 | -1): void {
     if (!this.isLed(slot)) return;
     const bytes = this.bytesOf(slot);

@@ -1,7 +1,7 @@
-// Exchanges with the other live nodes what size limits need: the settings, the usage of the slots
-// that each node leads, and the accesses that each node has seen to keys of the other one. A node
-// asks all others in rounds: often while clients are active, and on demand before it refuses a
-// write or evicts. A cluster that never had a limit sends nothing.
+// Exchanges the state that size limits need with the other live nodes: the settings, the usage of
+// the slots that each node leads, and the accesses that each node has seen to the other node's
+// keys. A node polls all other nodes in rounds: frequently while clients are active, and on demand
+// before it rejects a write or evicts. A cluster that never had a limit sends nothing.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Timer } from '../../host/host.ts';
@@ -11,33 +11,44 @@ import type { ReplicationContext } from '../replica/context.ts';
 
 export interface ExchangeListener {
   registers(): readonly LimitRegister[];
-  /** Called when a round begins. The result is called with the others' usage when it ends. */
+  /**
+   * Called when a round begins. The returned callback receives the usage of the other nodes when
+   * the round ends.
+   */
   beginRound(): (usages: readonly Usage[]) => void;
-  /** Merges the settings and the accesses of a reply. */
+  /** Merges the settings and the accesses of a response. */
   onReply(reply: UsageReply): void;
 }
 
 const IDLE_MS = 1_000;
-/** Interval of rounds while clients are active. It grows in large clusters, where all ask all. */
+/**
+ * Interval between rounds while clients are active. It grows in large clusters, because every node
+ * polls every other node.
+ */
 const ACTIVE_MS = 50;
 const ACTIVE_MS_PER_MEMBER = 8;
 /** Rounds stay frequent for this long after the last activity, until evictions have settled. */
 const ACTIVE_FOR_MS = 500;
-/** A round goes on without a member that takes longer, and uses its previous report. */
+/** If a member takes longer than this to respond, the round continues with its previous report. */
 const ANSWER_MS = 500;
-/** Accesses that wait for one member: 65,536. Further ones are dropped. */
+/**
+ * Size limit of the accesses queued for one member (65,536 accesses). Further accesses are dropped.
+ */
 const OUTBOX_BYTES_MAX = 256 * 1024;
 const NO_ACCESSES = Buffer.alloc(0);
 
 export class UsageExchange {
-  /** Whether this node has had the settings of another node since it started, or is alone. */
+  /**
+   * Whether this node has received the settings of another node since it started, or is the only
+   * node.
+   */
   isInformed = false;
   readonly #context: ReplicationContext;
   readonly #listener: ExchangeListener;
   readonly #outboxes: (ByteWriter | undefined)[] = [];
   readonly #reports = new Map<MemberIndex, readonly Usage[]>();
   #isRunning = false;
-  /** Resolves at the end of the next round that begins. */
+  /** Resolves at the end of the next round to begin. */
   #next: PromiseWithResolvers<void> | undefined;
   #timer: Timer | undefined;
   #wasActive = false;
@@ -86,7 +97,10 @@ export class UsageExchange {
     return accesses;
   }
 
-  /** Exchanges with one member; undefined if it does not answer. See UsageRequest.probe. */
+  /**
+   * Runs one exchange with a member. Returns undefined if it does not respond. See
+   * UsageRequest.probe.
+   */
   async ask(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
     const { peers } = this.#context;
     if (peers.supports(member, 'size-limits') !== true) return undefined;
@@ -97,7 +111,7 @@ export class UsageExchange {
         ...{ request, budgetMs: ANSWER_MS },
         onAnswer: (_, answer) => {
           if (answer.kind !== 'usage' || this.#isClosed) return resolve(undefined);
-          // At once, because the accesses are a view of the frame.
+          // Merge immediately, because the accesses are a view of the frame buffer.
           this.#listener.onReply(answer);
           this.#reports.set(member, answer.usages);
           this.isInformed = true;

@@ -1,6 +1,7 @@
-// Chooses the keys to evict. A hand moves through the slots that this node leads, which are a
-// random sample of the keys because slots follow from a hash. Of each sample, the fraction
-// 1 / `maxmemory-samples` with the lowest rank becomes candidates, lowest first.
+// Chooses the keys to evict. A clock hand moves through the slots that this node leads. Consecutive
+// slots are a random sample of the keys, because slots are derived from a hash. From each sample,
+// the fraction 1 / `maxmemory-samples` with the lowest rank becomes eviction candidates, lowest
+// first.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -14,17 +15,20 @@ export interface Candidate extends KeyAt {
   readonly hash: number;
   readonly bytes: number;
   readonly writtenMs: number;
-  /** Monotonic time of the choice. */
+  /** Monotonic time at which the candidate was chosen. */
   readonly chosenMs: number;
   readonly rank: number;
 }
 
-/** A sample ends after so much work (SlotLedger.measure), which takes a few milliseconds. */
+/** A sample ends after this much work (SlotLedger.measure), which takes a few milliseconds. */
 const SAMPLE_WORK = 16_384;
-/** Slots with large values or many tombstones take more work, since a sample needs this many. */
+/**
+ * Minimum number of keys in a sample. Reaching it takes more work in slots with large values or
+ * many tombstones.
+ */
 const SAMPLE_KEYS_MIN = 256;
 const CUTOFF_MARGIN = 1.25;
-/** Bounds the memory for one slot with very many keys. */
+/** Maximum number of candidates. It bounds the memory used for a slot with very many keys. */
 const CANDIDATES_MAX = 4_096;
 
 export function isEvictable(policy: EvictionPolicy, { expiresAt }: KeyFacts): boolean {
@@ -40,7 +44,10 @@ export class VictimSampler {
     this.#context = context;
   }
 
-  /** The candidates of the next sample, the best victim last. Empty if no key can be evicted. */
+  /**
+   * Returns the candidates of the next sample, with the best victim last. The result is empty if no
+   * key can be evicted.
+   */
   async sample(
     ledgers: readonly SlotLedger[],
     { policy, samples }: SizeLimit,
@@ -70,7 +77,8 @@ export class VictimSampler {
         const key = Buffer.from(facts.key.view());
         found.push({ keyspace, slot, key, hash, bytes, writtenMs, chosenMs, rank });
         if (keys !== SAMPLE_KEYS_MIN && found.length < 2 * CANDIDATES_MAX) return;
-        // The first keys tell which ranks have a chance, so that the others need not be copied.
+        // The first keys give a rank cutoff, so that later keys above the cutoff need not be
+        // copied.
         found = lowest(found, wanted(keys * CUTOFF_MARGIN));
         rankMax = (found.at(-1) as Candidate).rank;
       });
@@ -82,7 +90,10 @@ export class VictimSampler {
     return lowest(found, wanted(keys)).reverse();
   }
 
-  /** Ranks refer to the moment at which the sample began, however long it takes. */
+  /**
+   * Returns the ranking function. Ranks are relative to the start of the sample, however long
+   * sampling takes.
+   */
   #ranking(policy: EvictionPolicy, table: AccessTable | undefined): (facts: KeyFacts) => number {
     const { clock, random, view } = this.#context;
     if (policy.endsWith('random')) return () => random.u32();

@@ -19,7 +19,7 @@ const RECEIPT: WriteReceipt = {
   settled: Promise.resolve(),
 };
 
-/** A copy of one key, which answers in a later turn, as other nodes do. */
+/** A store with a single key that responds asynchronously, like a remote node. */
 function oneKey(): Trial & { readonly value: () => string | undefined } {
   let object = EMPTY_OBJECT;
   let counter = 0;
@@ -48,7 +48,7 @@ function oneKey(): Trial & { readonly value: () => string | undefined } {
   };
 }
 
-test('of clients that count at the same time by trial, each counts once', async () => {
+test('concurrent optimistic increments are each applied exactly once', async () => {
   const trial = oneKey();
   const outcomes = await Promise.all(
     Array.from({ length: 30 }, () => editByTrial({ ...KEY, change: ADD }, ADD, trial)),
@@ -58,7 +58,7 @@ test('of clients that count at the same time by trial, each counts once', async 
   assert.equal(new Set(before).size, 30, 'each saw another value');
 });
 
-test('what writes nothing tells the value, and what finds no time says so', async () => {
+test('a failed attempt returns the value, and a timeout reports not-applied', async () => {
   const trial = oneKey();
   await trial.write({ ...KEY, change: { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } });
   const refused = await editByTrial({ ...KEY, change: ADD }, ADD, trial);

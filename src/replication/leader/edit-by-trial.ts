@@ -1,8 +1,9 @@
-// Applies an edit by a read, and a write on the condition that nothing was written in between; if
-// something was, once more. Every release carries out such a write. But of fifty clients that count
-// on one key, one gets through at a time. So this is only for what the leader cannot do alone:
-// while it runs a release that knows no edits, and in keyspaces with a merge function, whose values
-// a module of a user may compute.
+// Applies a read-modify-write optimistically: reads the key, writes on the condition that it is
+// unchanged, and retries on a conflict. Every release supports such a conditional write, but if
+// fifty clients increment one key, only one succeeds per round. This path is therefore used only
+// when the leader cannot apply the operation alone: when it runs a release without
+// read-modify-write support, and in keyspaces with a merge function, where a user module may
+// compute the value.
 
 import { type Edit, edited } from '../../datatypes/edit.ts';
 import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
@@ -10,13 +11,13 @@ import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../p
 export interface Trial {
   readonly get: (request: GetRequest) => Promise<GetOutcome>;
   readonly write: (request: WriteRequest) => Promise<WriteOutcome>;
-  /** Whether another attempt would come too late. */
+  /** Whether the deadline for another attempt has passed. */
   readonly isOver: () => boolean;
-  /** Throws what a client must know of siblings that could not be merged. */
+  /** Throws the client error for siblings that could not be merged. */
   readonly refuseUnmerged: (why: string) => never;
 }
 
-/** Rejects as `trial` does. */
+/** Runs the retry loop. Rejects with any error that `trial` raises. */
 export async function editByTrial(
   request: WriteRequest,
   edit: Edit,
@@ -24,7 +25,7 @@ export async function editByTrial(
 ): Promise<WriteOutcome> {
   const { keyspace, key, home, w } = request;
   for (let attempt = 0; ; attempt++) {
-    // Where a read asks fewer nodes, it may not see what has just made the write fail.
+    // Retries read a quorum, because a smaller read may not see the write that caused the conflict.
     const r = attempt === 0 ? undefined : 'quorum';
     const read = await trial.get({ keyspace, key, r, home });
     if (read.kind === 'no-answer') {

@@ -1,10 +1,11 @@
-// Conditional writes of a key must run one after the other, so all of them run on the first live
-// primary of its slot. When a move gives the slot another first primary, nodes learn of it one
-// after the other. The next one therefore waits until the former one has taken the topology: from
-// then on the former one begins no such write, and has none under way.
+// Conditional writes to a key must be serialized, so they all run on the first live primary of its
+// slot. When a migration gives the slot a new first primary, nodes learn of the change at different
+// times. The new leader therefore waits until the former leader has adopted the new topology: from
+// then on, the former leader starts no conditional write and has none in flight.
 //
-// Meanwhile a node may forward a request to nodes for which another one coordinates it: they follow
-// another topology, or take other nodes for alive. If nobody takes it, it is sent again.
+// During the change, a node may forward a request to nodes that consider another node its
+// coordinator, because they follow a different topology or disagree about which nodes are alive. If
+// no node accepts the request, it is retried.
 
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
@@ -14,14 +15,14 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
-/** Interval of the questions to a former leader that still has requests under way. */
+/** Interval for polling a former leader that still has requests in flight. */
 const ASK_MS = 20;
-/** Pause before a request is sent again that nobody took. */
+/** Delay before retrying a request that no node accepted. */
 const AGAIN_MS = 20;
 
 export class Succession {
   readonly #context: ReplicationContext;
-  /** By member, the latest topology that it is known to have taken. */
+  /** Maps each member to the latest epoch that it is known to have adopted. */
   readonly #taken = new Map<MemberIndex, number>();
 
   constructor(context: ReplicationContext) {
@@ -29,15 +30,16 @@ export class Succession {
   }
 
   /**
-   * Resolves with true as soon as nobody but this node leads the slot, and with false if that is
-   * not known at the deadline.
+   * Resolves to true as soon as this node is the only leader of the slot, or to false if that is
+   * still unconfirmed at the deadline.
    */
   async completed(keyspace: Keyspace, slot: Slot, deadlineMs: number): Promise<boolean> {
     const { clock, peers, view } = this.#context;
     for (;;) {
       const former = otherLeader(view, keyspace, slot);
       const { epoch } = view;
-      // What it has taken since may wait for a request that it has sent here.
+      // Do not wait for the latest epoch: the former leader's adoption of it may be blocked by a
+      // request that it forwarded to this node.
       const since = view.ledSince(slot);
       if (former === undefined || (this.#taken.get(former) ?? 0) >= since) return true;
       const leftMs = deadlineMs - clock.monotonicMs();
@@ -51,9 +53,10 @@ export class Succession {
 }
 
 /**
- * The outcome of a request that was forwarded, or that of `again` if nobody took it because the
- * topology is changing. `again` gets the time at which it must be over. `led` is the slot of a
- * request that only its leader takes: while that is contested, no other primary stands in.
+ * Returns the outcome of a forwarded request, or the outcome of `retry` if no node accepted the
+ * request because the topology is changing. `retry` receives the deadline. `led` is the slot of a
+ * request that only the slot's leader accepts: while leadership is contested, no other primary
+ * substitutes for the leader.
  */
 export async function orAgain<Outcome extends GetOutcome | WriteOutcome>(
   { clock, requestMs, view }: ReplicationContext,
@@ -78,13 +81,17 @@ export async function orAgain<Outcome extends GetOutcome | WriteOutcome>(
   return again(endMs);
 }
 
-/** Whether nodes may differ on who leads the slot, because they route by other topologies. */
+/**
+ * Whether nodes may disagree about the slot's leader because they route by different topologies.
+ */
 export function isContested(view: ClusterView, keyspace: Keyspace, slot: Slot): boolean {
   const isMoving = view.otherSide(keyspace, slot) !== undefined;
   return isMoving && (view.isChanging || !view.isFilling(slot));
 }
 
-/** The node, apart from this one, that leads the slot by the topology before or after the move. */
+/**
+ * Returns the slot's leader on the other side of its migration, unless that leader is this node.
+ */
 function otherLeader(view: ClusterView, keyspace: Keyspace, slot: Slot): MemberIndex | undefined {
   const members = view.otherSide(keyspace, slot)?.primaries;
   const leader = members?.find((member) => view.isAlive(member));

@@ -31,7 +31,7 @@ function isRefused(admission: Admission, kind: RequestClass, bytes = 0): boolean
   return false;
 }
 
-/** With so many under way, who is refused of those that cannot wait. */
+/** For each number of requests in flight, the classes that are rejected if they cannot wait. */
 const FILLS: readonly (readonly [inFlight: number, refused: readonly RequestClass[]])[] = [
   [0, []],
   [614, []],
@@ -42,7 +42,7 @@ const FILLS: readonly (readonly [inFlight: number, refused: readonly RequestClas
 ];
 
 for (const [inFlight, refused] of FILLS) {
-  test(`with ${inFlight} in flight these are refused: ${refused.join(', ') || 'none'}`, () => {
+  test(`with ${inFlight} requests in flight, rejects: ${refused.join(', ') || 'none'}`, () => {
     const { admission: door } = admission();
     for (let i = 0; i < inFlight; i++) door.enter('write', 0);
     const all: readonly RequestClass[] = ['scan', 'comparison', 'read', 'write'];
@@ -64,7 +64,7 @@ test('the bytes of values in flight are bounded', () => {
   assert.ok(!isRefused(door, 'write', MIB));
 });
 
-test('a place is freed however the work ends', async () => {
+test('a permit is released whether the work succeeds or fails', async () => {
   const { admission: door } = admission();
   assert.equal(
     door.run('scan', 0, () => 7),
@@ -76,7 +76,7 @@ test('a place is freed however the work ends', async () => {
   assert.equal(door.inFlight, 0);
 });
 
-test('background work pauses for a second after a refusal', async () => {
+test('background work pauses for a second after a rejection', async () => {
   const { world, admission: door } = admission();
   assert.ok(!door.isBusy);
   for (let i = 0; i < 1_024; i++) door.enter('write', 0);
@@ -86,7 +86,7 @@ test('background work pauses for a second after a refusal', async () => {
   assert.ok(!door.isBusy);
 });
 
-test('requests that can wait do so from half of the hard limit on, reads before writes', () => {
+test('requests start to queue at half of the hard limit, reads before writes', () => {
   const { admission: door } = admission();
   const steps = [
     [409, [false, false]],
@@ -104,7 +104,7 @@ test('requests that can wait do so from half of the hard limit on, reads before 
   assert.deepEqual([door.refused.read, door.refused.write], [3, 1]);
 });
 
-test('a waiting connection is notified once that a place is free', () => {
+test('a waiting connection is notified once when a permit becomes free', () => {
   const { admission: door } = admission();
   let calls = 0;
   for (let i = 0; i < 600; i++) door.enter('write', 0);
@@ -120,11 +120,11 @@ test('a waiting connection is notified once that a place is free', () => {
 
 interface SimpleNode {
   readonly perSecond: number;
-  /** Of a request that nothing is in the way of. */
+  /** Latency of a request without queueing. */
   readonly leastMs: number;
 }
 
-/** Clients that always want more, after a calm time in which they did not. */
+/** Returns the limit after a period of light load followed by sustained overload. */
 function settled({ perSecond, leastMs }: SimpleNode, seconds = 25) {
   const limit = new ConcurrencyLimit();
   let nowMs = 0;
@@ -141,7 +141,7 @@ function settled({ perSecond, leastMs }: SimpleNode, seconds = 25) {
   return limit;
 }
 
-/** How many are under way in the end. */
+/** For each node model, the expected range of the final concurrency limit. */
 const NODES: readonly (readonly [node: SimpleNode, least: number, most: number])[] = [
   // About 40 ms of work, which is the queue that good batches need.
   [{ perSecond: 20_000, leastMs: 2 }, 600, 1_000],
@@ -149,25 +149,25 @@ const NODES: readonly (readonly [node: SimpleNode, least: number, most: number])
   // Peers around the world: the latency is that of the network, not of a queue.
   [{ perSecond: 20_000, leastMs: 300 }, IN_FLIGHT_MAX, IN_FLIGHT_MAX],
   [{ perSecond: 4_000, leastMs: 300 }, 1_800, 3_000],
-  // So few requests are no queue, however long they take.
+  // The limit does not drop below the minimum, however long requests take.
   [{ perSecond: 500, leastMs: 2 }, IN_FLIGHT_MIN, 2 * IN_FLIGHT_MIN],
 ];
 
 for (const [node, least, most] of NODES) {
   const { perSecond, leastMs } = node;
-  test(`where ${perSecond} a second take ${leastMs} ms, ${least} to ${most} are under way`, () => {
+  test(`at ${perSecond} requests/s and ${leastMs} ms, the limit is ${least} to ${most}`, () => {
     const { value } = settled(node);
     assert.ok(value >= least && value <= most, `${value}`);
   });
 }
 
-test('the limit after ten minutes of overload is that after one minute', () => {
+test('the limit does not drift upwards during ten minutes of overload', () => {
   const soon = settled({ perSecond: 20_000, leastMs: 2 }, 65).value;
   const late = settled({ perSecond: 20_000, leastMs: 2 }, 605).value;
   assert.ok(late <= 1.3 * soon, `${soon}, then ${late}`);
 });
 
-test('a node that was slow at its start is measured again', () => {
+test('the baseline latency is measured again after a slow start', () => {
   const limit = new ConcurrencyLimit();
   for (let nowMs = 0; nowMs < 40_000; nowMs += 0.1) {
     const perSecond = Math.min(10_000, nowMs);
@@ -184,14 +184,14 @@ test('a few requests that wait for a dead replica do not change the limit', () =
   assert.equal(limit.value, IN_FLIGHT_MAX);
 });
 
-test('the limit stays as long as places are free, however long requests take', () => {
+test('the limit does not change while permits are free, however long requests take', () => {
   const limit = new ConcurrencyLimit();
   const { value } = limit;
   for (let done = 0; done < 50_000; done++) limit.note(done < 1_000 ? 5 : 400, 200, done);
   assert.equal(limit.value, value);
 });
 
-test('tells when the requests are over that were open at a moment', async () => {
+test('reports when all requests that were in flight at a given time have finished', async () => {
   const { admission: entered, world } = admission();
   const { clock } = world.node('n2').boot();
   const startMs = clock.monotonicMs();
@@ -212,7 +212,7 @@ test('tells when the requests are over that were open at a moment', async () => 
   assert.equal(entered.inFlight, 0);
 });
 
-test('after a stop of the process writes are refused for a second', async () => {
+test('writes are rejected for a second after the process resumes from a pause', async () => {
   const { admission: door, world } = admission();
   const { clock } = world.node('n2').boot();
   const tick = () => door.awake(clock.monotonicMs());
@@ -234,7 +234,7 @@ test('after a stop of the process writes are refused for a second', async () => 
   assert.equal(door.refusal('write'), undefined);
 });
 
-test('requests in batches fill the places while batches are slow or others refused', async () => {
+test('batched requests take whole permits after a slow batch or a rejection', async () => {
   const { admission: entered, world } = admission();
   const { clock } = world.node('n2').boot();
   const isFullAfter = async (pauseMs: number, tookMs: number) => {
@@ -251,7 +251,7 @@ test('requests in batches fill the places while batches are slow or others refus
   assert.equal(await isFullAfter(600, 20), false);
 });
 
-test('a short edit with a large offset counts as the value that it creates', () => {
+test('a short read-modify-write with a large offset counts as the value that it creates', () => {
   const bytesOf = (name: EditName, line: string) => {
     const words = line.split(' ').map((word) => Buffer.from(word));
     const change = { kind: 'edit', name, words } as const;

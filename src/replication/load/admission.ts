@@ -1,24 +1,23 @@
-// Admission control: how a node stays responsive when clients ask for more than it can do. Each
-// request of a client occupies a place. The number of places adapts to what keeps the node busy
-// (ConcurrencyLimit).
+// Admission control keeps a node responsive when clients send more requests than it can handle.
+// Each client request holds a permit. The number of permits adapts to the concurrency that keeps
+// the node busy (ConcurrencyLimit).
 //
-//   places occupied          0 ──────── limit ──────────────────── 2 × limit
-//   on a connection          admitted  │ waits, is refused if that takes too long
-//   forwarded, or over HTTP  admitted  │ admitted: it cannot wait  │ refused
+//   permits in use           0 ──────── limit ──────────────────── 2 × limit
+//   on a connection          admitted  │ waits, is rejected if that takes too long
+//   forwarded, or over HTTP  admitted  │ admitted: it cannot wait  │ rejected
 //
-// A waiting request costs only its bytes, so a client that sends a burst is served in turn. A
-// request that waited too long is refused before any work is done for it, which costs little more
-// than its parsing. So admitted requests are answered in time, and the rest fail fast.
+// A waiting request costs only its bytes, so a burst from a client is served in order. A request
+// that has waited too long is rejected before any work is done for it, which costs little more than
+// parsing it. Admitted requests therefore complete in time, and the rest fail fast.
 //
-// Of the 2 × limit places, scans may use the first three fifths, comparisons of replicas seven
-// tenths, and reads four fifths. Writes may use all of them, because a read can be repeated.
-// Requests that another node sends on behalf of a request that it admitted are not refused here,
-// and gossip occupies no place. Background work of this node (hints, comparisons, purging) pauses
-// while requests are refused.
+// Scans may use 60 % of the 2 × limit permits, replica comparisons 70 % and reads 80 %. Writes may
+// use all permits, because a read is safe to retry. Internal requests that another node sends for a
+// client request that it has admitted are not rejected here, and gossip needs no permit. Local
+// background work (hints, comparisons, purging) pauses while requests are being rejected.
 //
-// A process that was stopped (SIGSTOP, a paused machine) finds old requests at its doors when it
-// goes on. Their senders may have given up, and others may have written since. So its servers
-// refuse writes for a moment.
+// A process that was paused (SIGSTOP, a suspended machine) finds stale requests on its sockets when
+// it resumes. Their senders may have given up, and other clients may have written since. The node's
+// servers therefore reject writes for a short time.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
@@ -29,7 +28,7 @@ import { LatencyQuantile } from './latency-quantile.ts';
 
 export type RequestClass = 'write' | 'read' | 'comparison' | 'scan';
 
-/** Fraction of the places that each class may use. */
+/** Fraction of the permits that each request class may use. */
 const SHARES: Readonly<Record<RequestClass, number>> = {
   write: 1,
   read: 0.8,
@@ -37,8 +36,8 @@ const SHARES: Readonly<Record<RequestClass, number>> = {
   scan: 0.6,
 };
 /**
- * The place that a request in a batch occupies: it costs a fraction of the work and the memory of
- * one alone. A power of two, so that sums are exact.
+ * Fraction of a permit that a batched request holds, because it costs a fraction of the work and
+ * memory of an unbatched request. The value is a power of two, so that sums are exact.
  */
 const BATCHED_PLACE = 1 / 8;
 /**
@@ -47,40 +46,59 @@ const BATCHED_PLACE = 1 / 8;
  * seconds without filling the places.
  */
 const SLOW_BATCH_MS = 250;
-/** Number of places for requests that cannot wait, as a multiple of the limit. */
+/** Number of permits for requests that cannot wait, as a multiple of the limit. */
 const HARD_LIMIT_FACTOR = 2;
 /** No further write is admitted while writes with this many bytes of values are in flight. */
 const BYTES_MAX = 64 * 1024 * 1024;
-/** Time for which background work pauses after a refusal. */
+/** How long background work pauses after a rejection. */
 const REST_MS = 1_000;
 
 /** A gap between two calls of awake() that means that the process was stopped. */
 const STOPPED_MS = 3_000;
-/** How long it takes no writes then. Old commands are read in the first turns of the event loop. */
+/**
+ * How long writes are rejected after a pause. Stale commands are read in the first event-loop
+ * ticks.
+ */
 const WAKING_MS = 1_000;
 /** The first calls of awake() tell nothing: on a busy machine a start takes as long as a stop. */
 const STARTING_TICKS = 10;
 
-/** Admission control as the servers see it. */
+/** The admission control interface that the servers use. */
 export interface Gate {
-  /** The error for writes while they may be old, because the process was stopped until just now. */
+  /**
+   * The error with which to reject possibly stale writes just after the process has resumed from a
+   * pause.
+   */
   readonly afterStop: KvorumError | undefined;
-  /** Whether no place is free for this class. Requests that can wait should do so. */
+  /**
+   * Whether no permit is free for this request class. If so, requests that can wait should wait.
+   */
   isFull(kind: 'read' | 'write'): boolean;
-  /** The error for a request that may have waited too long; undefined if it may still enter. */
+  /**
+   * Returns the error for a request that may have waited too long, or undefined if it can still be
+   * admitted.
+   */
   refusal(kind: 'read' | 'write'): KvorumError | undefined;
-  /** Calls back once, when a place is free again. A later call replaces the earlier callback. */
+  /**
+   * Calls `callback` once, when a permit becomes free. A later call replaces the earlier callback.
+   */
   whenFree(callback: () => void): void;
 }
 
-/** Shared by all refusals, because a stack trace for each would cost time under overload. */
+/**
+ * All rejections share this error, because capturing a stack trace for each would cost time under
+ * overload.
+ */
 const OVERLOADED = new KvorumError(
   'OVERLOADED',
   'this node takes no such request now: it has more to do than it gets through in time',
   'Nothing was done. Try again in 100 ms, and ask for less at once if it lasts.',
 );
 
-/** Not OVERLOADED: cluster clients would repeat the write by themselves, though it may be old. */
+/**
+ * The code is not OVERLOADED, because cluster clients would then retry the possibly stale write
+ * automatically.
+ */
 const STOPPED = new KvorumError(
   'NOT_ENOUGH_REPLICAS',
   'this node was stopped until just now, and others may have written since this was sent',
@@ -88,17 +106,17 @@ const STOPPED = new KvorumError(
 );
 
 /**
- * Requests that began so shortly before a moment count as later ones: a start time that is computed
- * from a duration is not exact.
+ * Requests that began within this margin before a point in time count as later requests, because a
+ * start time computed from a duration is not exact.
  */
 const SAME_MOMENT_MS = 0.001;
 
 export class Admission implements Gate {
-  /** Number of refused requests by class. */
+  /** Number of rejected requests per class. */
   readonly refused: Record<RequestClass, number> = { write: 0, read: 0, comparison: 0, scan: 0 };
   readonly #clock: Clock;
   readonly #limit = new ConcurrencyLimit();
-  /** Occupied places. */
+  /** Number of permits in use. */
   #inFlight = 0;
   /** Number of requests in batches, and the places that each occupies beyond BATCHED_PLACE. */
   #batched = 0;
@@ -110,7 +128,7 @@ export class Admission implements Gate {
   #ticks = 0;
   #awakeMs = Number.POSITIVE_INFINITY;
   #wokeMs = Number.NEGATIVE_INFINITY;
-  /** Places of the requests that began before the last call of countEarlier(). */
+  /** Permits held by requests that began before the last call of countEarlier(). */
   #earlier = 0;
   #earlierMs = Number.NEGATIVE_INFINITY;
 
@@ -118,7 +136,7 @@ export class Admission implements Gate {
     this.#clock = clock;
   }
 
-  /** Number of requests, of which eight in a batch count as one. */
+  /** Number of requests in flight. Eight batched requests count as one. */
   get inFlight(): number {
     return Math.ceil(this.#inFlight);
   }
@@ -128,7 +146,10 @@ export class Admission implements Gate {
     return this.#bytes;
   }
 
-  /** From now on `hasEarlier` tells whether any of the requests is open that are open now. */
+  /**
+   * Marks the requests that are currently in flight. `hasEarlier` stays true until they have all
+   * finished.
+   */
   countEarlier(): void {
     this.#earlier = this.#inFlight;
     this.#earlierMs = this.#clock.monotonicMs() - SAME_MOMENT_MS;
@@ -154,7 +175,10 @@ export class Admission implements Gate {
     return this.#inFlight + this.#batched * this.#surcharge;
   }
 
-  /** To be called at least every second, with the monotonic time. */
+  /**
+   * Records that the process is running. Must be called at least once a second, with the monotonic
+   * time.
+   */
   awake(nowMs: number): void {
     this.#ticks += 1;
     if (this.#ticks <= STARTING_TICKS) return;
@@ -186,7 +210,7 @@ export class Admission implements Gate {
     this.#bytes += bytes;
   }
 
-  /** Frees a place; `bytes` as for enter(). */
+  /** Releases a permit. `bytes` must be the value that was passed to enter(). */
   leave(bytes: number): void {
     this.#inFlight -= 1;
     this.#bytes -= bytes;
@@ -206,7 +230,10 @@ export class Admission implements Gate {
     this.#onFree = callback;
   }
 
-  /** The same for a request that had to wait for a disk or another node; counts its duration. */
+  /**
+   * Releases the permit of a request that waited for a disk or another node, and records its
+   * latency.
+   */
   ended(bytes: number, tookMs: number, nowMs: number): void {
     this.#limit.note(tookMs, this.#load, nowMs);
     this.#leaveEarlier(1, nowMs - tookMs);
@@ -220,7 +247,7 @@ export class Admission implements Gate {
     this.#bytes += bytes;
   }
 
-  /** Ends `count` requests of a batch, with `bytes` in all. */
+  /** Releases the permits of `count` batched requests that carried `bytes` in total. */
   leaveBatch(count: number, bytes: number, tookMs: number, nowMs: number): void {
     if (tookMs > SLOW_BATCH_MS) this.#slowBatchMs = nowMs;
     const isAtRest = nowMs - Math.max(this.#slowBatchMs, this.#refusedMs) >= REST_MS;
@@ -232,7 +259,7 @@ export class Admission implements Gate {
     this.leave(bytes);
   }
 
-  /** Runs `work` in a place. Throws OVERLOADED, or what `work` throws. */
+  /** Runs `work` while holding a permit. Throws OVERLOADED, or any error that `work` throws. */
   run<T>(kind: RequestClass, bytes: number, work: () => MaybePromise<T>): MaybePromise<T> {
     this.enter(kind, bytes);
     let result: MaybePromise<T> | undefined;
@@ -256,9 +283,15 @@ export class Admission implements Gate {
   }
 }
 
-/** 12,000 requests a second to peers that are a third of a second away. */
+/**
+ * Upper bound of the limit. It allows 12,000 requests per second at a round-trip time of a third of
+ * a second.
+ */
 export const IN_FLIGHT_MAX = 4_096;
-/** This many requests form good batches, and a short queue even if each takes long. */
+/**
+ * Lower bound of the limit. This many requests form good batches, yet the queue stays short even if
+ * each is slow.
+ */
 export const IN_FLIGHT_MIN = 256;
 const IN_FLIGHT_FIRST = 512;
 
@@ -267,42 +300,45 @@ const INTERVAL_MS = 100;
 const SLACK_MS = 40;
 const SHRINKS_TO = 0.8;
 const GROWS_TO = 1.05;
-/** Time with all places occupied after which a probe begins. */
+/** A probe begins after all permits have been in use for this long. */
 const PROBE_AFTER_MS = 10_000;
 /** Duration of a probe, in intervals. */
 const PROBE_INTERVALS = 5;
-/** The first intervals of a probe are not measured: earlier requests must end first. */
+/**
+ * Number of initial probe intervals that are not measured, because earlier requests must finish
+ * first.
+ */
 const DRAIN_INTERVALS = 2;
 /** The limit during a probe. */
 const PROBE_LIMIT = 64;
 
 /**
- * Adapts the number of requests that should be in flight on this node: as many as keep it busy.
- * More would only wait inside the node, each with its memory, and at four times as many half of the
- * node's time is spent on them (docs/replication.md).
+ * Adapts the concurrency limit of this node to the number of requests that keeps it busy.
+ * Additional requests would only queue inside the node and use memory. At four times that number,
+ * the node spends half of its time on the excess (docs/replication.md).
  *
- * The least median latency seen so far is what the node, its disk and its peers need, be it a
- * millisecond or a round trip around the world. If all places are occupied and the median exceeds
- * twice that value, the rest is queueing time: the limit is set a fifth below the number of
- * requests in flight. Otherwise it grows (additive increase: Chiu and Jain 1989; the excess over
- * the shortest round trip as the sign of a queue: Brakmo and Peterson: "TCP Vegas", SIGCOMM 1994).
- * The least latency changes over time, and a queue hides the change. After ten seconds with all
- * places occupied, a short probe therefore admits very few requests and measures it again (as BBR
- * does: Cardwell et al., ACM Queue 2016).
+ * The lowest median latency seen so far is the baseline that the node, its disk and its peers need,
+ * whether that is a millisecond or a round trip around the world. If all permits are in use and the
+ * median exceeds twice the baseline, the excess is queueing time, and the limit is set 20 % below
+ * the number of requests in flight. Otherwise the limit grows (additive increase: Chiu and Jain
+ * 1989; the excess over the shortest round trip as the sign of a queue: Brakmo and Peterson: "TCP
+ * Vegas", SIGCOMM 1994). The baseline changes over time, and a queue hides the change. After ten
+ * seconds with all permits in use, a short probe therefore admits very few requests and measures
+ * the baseline again (as BBR does: Cardwell et al., ACM Queue 2016).
  *
- * Two other signals were measured and rejected. Late timers show how far the event loop is behind,
- * but on a machine with other work fewer requests do not change that. The shortest latency of an
- * interval (CoDel) requires a queue without overtaking, and some requests always find a short way.
+ * Two other signals were measured and rejected. Timer lag shows how far the event loop is behind,
+ * but on a machine with other work, admitting fewer requests does not reduce the lag. The minimum
+ * latency per interval (CoDel) requires a FIFO queue, and some requests always take a shorter path.
  * The median also ignores the few requests that wait for a dead replica until their deadline.
  */
 export class ConcurrencyLimit {
   #usual = new LatencyQuantile(0.5);
   #limit = IN_FLIGHT_FIRST;
-  /** The least median latency since the last probe, in milliseconds. */
+  /** The lowest median latency since the last probe, in milliseconds. */
   #leastUsualMs = Number.POSITIVE_INFINITY;
-  /** Monotonic time since which all places have been occupied without a probe. */
+  /** Monotonic time since which all permits have been in use without a probe. */
   #fullSinceMs = 0;
-  /** Number of intervals that the current probe still takes; 0: no probe is running. */
+  /** Number of intervals left in the current probe, or 0 if no probe is running. */
   #probeIntervalsLeft = 0;
   #limitAfterProbe = 0;
   #mostInFlight = 0;
@@ -312,12 +348,15 @@ export class ConcurrencyLimit {
     return this.#limit;
   }
 
-  /** The limit without the effect of a probe, for requests that cannot wait for its end. */
+  /**
+   * The limit ignoring any running probe. It applies to requests that cannot wait for the probe to
+   * end.
+   */
   get steady(): number {
     return this.#probeIntervalsLeft > 0 ? this.#limitAfterProbe : this.#limit;
   }
 
-  /** Counts a request that had to wait for a disk or another node and has ended. */
+  /** Records the latency of a finished request that had to wait for a disk or another node. */
   note(tookMs: number, inFlight: number, nowMs: number): void {
     this.#usual.add(tookMs);
     if (inFlight > this.#mostInFlight) this.#mostInFlight = inFlight;
@@ -367,10 +406,13 @@ export class ConcurrencyLimit {
 /** Assumed throughput of a slow disk or link, in bytes per millisecond. */
 const BYTES_PER_MS = 2 * 1024;
 
-/** With a large offset, a few bytes of these edits create a value of megabytes. */
+/**
+ * With a large offset, these read-modify-write operations create a value of megabytes from a
+ * request of a few bytes.
+ */
 const OFFSET_EDITS: readonly EditName[] = ['set-range', 'set-bit', 'bit-field'];
 
-/** Additional time limit of a write with a large value, in milliseconds. */
+/** Returns the extra timeout for a write with a large value, in milliseconds. */
 export function extraMs(request: WriteRequest): number {
   return Math.floor(valueBytesOf(request) / BYTES_PER_MS);
 }

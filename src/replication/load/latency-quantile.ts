@@ -3,18 +3,18 @@
 
 /** Bucket boundaries are multiples of this fraction of a millisecond. */
 const UNITS_PER_MS = 32;
-/** 2^19 units are 16 s. Longer answers count as 16 s. */
+/** 2^19 units are 16 s. Longer latencies count as 16 s. */
 const UNITS_MAX = 2 ** 19 - 1;
 const BUCKETS = 72;
 
 const WINDOW = 512;
-/** Number of answers between two computations of the quantile. */
+/** Number of samples between two computations of the quantile. */
 const COMPUTE_EVERY = 32;
 
 /**
- * A quantile of the latest latencies, from counts in buckets. Four buckets span a doubling, so that
- * the result is at most a quarter too high (the idea of HdrHistogram). When WINDOW answers are
- * counted, all counts are halved, so that old answers lose their weight.
+ * Estimates a quantile of recent latencies from a histogram. Four buckets span a doubling, so the
+ * result is at most 25 % too high (the idea of HdrHistogram). When WINDOW samples have been
+ * counted, all counts are halved, so that old samples lose weight.
  */
 export class LatencyQuantile {
   readonly #share: number;
@@ -22,12 +22,12 @@ export class LatencyQuantile {
   #total = 0;
   #ms: number | undefined;
 
-  /** `share`: 0.95 for the 95th percentile. */
+  /** `quantile` is 0.95 for the 95th percentile. */
   constructor(share: number) {
     this.#share = share;
   }
 
-  /** Milliseconds; undefined before the first 32 answers. */
+  /** The quantile in milliseconds, or undefined before the first 32 samples. */
   get ms(): number | undefined {
     return this.#ms;
   }

@@ -1,5 +1,6 @@
-// Counts the requests that this node coordinates, by slot, so that a node with a hot slot gives
-// away others and not that one (topology/relief.ts). It costs each request one addition.
+// Counts the requests that this node coordinates, per slot, so that hot-node rebalancing moves
+// other slots away from a node rather than its hot slot (topology/relief.ts). Counting costs one
+// addition per request.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
@@ -11,21 +12,21 @@ export class SlotTraffic {
     this.#counts[slot] = (this.#counts[slot] as number) + 1;
   }
 
-  /** To be called regularly, so that the past counts less and less. */
+  /** Halves all counts. Call this periodically, so that old traffic decays. */
   halve(): void {
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       this.#counts[slot] = (this.#counts[slot] as number) >>> 1;
     }
   }
 
-  /** The slots with more than `share` of all requests, the hottest first. */
+  /** Returns the slots that received more than `share` of all requests, hottest first. */
   above(share: number): Slot[] {
     const least = share * this.#sumOf(SlotSet.ALL);
     const hot = [...this.#counts.keys()].filter((slot) => (this.#counts[slot] as number) > least);
     return hot.sort((a, b) => this.#at(b) - this.#at(a)) as Slot[];
   }
 
-  /** Which share of all requests was for these slots; 1 if there were none. */
+  /** Returns the fraction of all requests that went to `slots`, or 1 if there were no requests. */
   shareOf(slots: SlotSet): number {
     const all = this.#sumOf(SlotSet.ALL);
     return all === 0 ? 1 : this.#sumOf(slots) / all;

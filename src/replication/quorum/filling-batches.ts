@@ -1,5 +1,5 @@
-// The batches that a turn of the event loop fills, each with requests that have the same receivers.
-// They leave at its end.
+// The batches that are filled during one event-loop tick and sent at its end. The requests in a
+// batch have the same receivers.
 
 import type { Clock } from '../../host/host.ts';
 import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/batch-items.ts';
@@ -17,7 +17,10 @@ export class FillingBatches<Batch extends FillingBatch> {
     this.#clock = clock;
   }
 
-  /** The one that takes the next request. `name` says what its requests have in common. */
+  /**
+   * Returns the batch for the next request. `name` identifies what the requests of a batch have in
+   * common.
+   */
   next(name: string, make: () => Batch): Batch {
     const filling = this.#batches.get(name);
     if (filling !== undefined && filling.items.length < BATCH_BYTES_MAX) return filling;

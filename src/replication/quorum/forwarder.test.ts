@@ -26,7 +26,7 @@ const LONELY = wrote({ kind: 'not-applied', needed: 2, got: 1 });
 const WRITTEN = wrote({ ...OK, receipt: { nodes: ['a'], durability: 'fsync', epoch: 1 } });
 const UNSURE = wrote({ kind: 'indeterminate', needed: 2, got: 1 });
 
-/** The peers have the capabilities of release 967a4e78, unless they say otherwise. */
+/** By default the peers have the capabilities of release 967a4e78. */
 function contextWith(own: Parameters<typeof testContext>[0]) {
   const supports: Peers['supports'] = (_, capability) => capability !== 'receiver-clock';
   return testContext({ ...own, peers: { supports, ...own.peers } });
@@ -38,7 +38,9 @@ function viewOf(parts: Partial<ClusterView> = {}): ClusterView {
   return { memberCount: 3, epoch: 1, dataCenterOf, ...well, ...parts } as unknown as ClusterView;
 }
 
-/** What each primary answers in turn, who is asked of them, and what comes of it. */
+/**
+ * Each case lists the response of each primary, the number of primaries contacted, and the outcome.
+ */
 const WRITES: readonly (readonly [what: string, Answer[], asked: number, WriteOutcome['kind']])[] =
   [
     ['the first writes it', [WRITTEN, WRITTEN], 1, 'ok'],
@@ -73,7 +75,10 @@ for (const [what, answers, asked, kind] of WRITES) {
   });
 }
 
-/** The first primary is lost with it; what the second answers decides. */
+/**
+ * The first primary is lost after receiving the write. The response of the second primary decides
+ * the outcome.
+ */
 const SECOND_ATTEMPTS: readonly (readonly [
   what: string,
   keyspace: Keyspace,
@@ -114,7 +119,7 @@ const SECOND_ATTEMPTS: readonly (readonly [
 ];
 
 for (const [what, keyspace, wanted, second, kind, asked] of SECOND_ATTEMPTS) {
-  test(`the first primary is lost with ${wanted.change.kind}: ${what}`, async () => {
+  test(`the first primary fails during ${wanted.change.kind}: ${what}`, async () => {
     const sent: WriteRequest[] = [];
     const peers: Asking = {
       ask: ([member = -1], { request, onAnswer }) => {
@@ -149,7 +154,7 @@ test('a write that was not applied reports the full disk', async () => {
   assert.deepEqual(outcome, { kind: 'not-applied', needed: 2, got: 0, why });
 });
 
-test('a write that was not applied reports what the last node lacked', async () => {
+test("a write that was not applied reports the last node's missing quorum", async () => {
   const peers: Asking = {
     ask: (_, { onAnswer }) => queueMicrotask(() => onAnswer(0, LONELY)),
   };
@@ -163,7 +168,10 @@ test('a write that was not applied reports what the last node lacked', async () 
   });
 });
 
-/** Who is unfit; then who is asked in turn of what all of them refuse. */
+/**
+ * Each case lists the unhealthy nodes and the order in which nodes are tried when all reject the
+ * write.
+ */
 const ORDERS: readonly (readonly [
   what: string,
   view: Partial<ClusterView>,
@@ -183,7 +191,7 @@ const ORDERS: readonly (readonly [
 ];
 
 for (const [what, unfit, request, asked] of ORDERS) {
-  test(`a write is forwarded to ${asked.join(', ')} where ${what}`, async () => {
+  test(`a write is forwarded to ${asked.join(', ')} when ${what}`, async () => {
     const heard: MemberIndex[] = [];
     const peers: Asking = {
       ask: ([member = -1], { onAnswer }) => {
@@ -200,7 +208,7 @@ for (const [what, unfit, request, asked] of ORDERS) {
   });
 }
 
-test('a busy leader refuses: only what needs no old value is decided elsewhere', async () => {
+test('if the leader is overloaded, only blind writes go to another primary', async () => {
   for (const [condition, asked] of [
     ['absent', [0]],
     [undefined, [0, 1]],
@@ -220,7 +228,7 @@ test('a busy leader refuses: only what needs no old value is decided elsewhere',
   }
 });
 
-test('an edit is sent to no node that would take it for noise', async () => {
+test('a read-modify-write is sent only to nodes that support it', async () => {
   const heard: MemberIndex[] = [];
   const peers = {
     ask: ([member = -1], { onAnswer }) => {
@@ -245,7 +253,10 @@ const LATE_BEFORE: Answer = {
   why: 'the write came 5001 ms late, when its sender had given up',
 };
 
-/** The answers of a live leader in turn, beginning with that to `read-clock`; then the outcome. */
+/**
+ * Each case lists the successive responses of a live leader, starting with the response to
+ * `read-clock`, and the outcome.
+ */
 const LIVE_LEADERS: readonly (readonly [what: string, Answer[], outcome: string])[] = [
   ['has restarted since its clock was read', [CLOCK, CLOCK, WRITTEN], 'ok'],
   ['finds the write late twice', [CLOCK, CLOCK, CLOCK], 'OVERLOADED'],

@@ -1,6 +1,6 @@
-// Forwards a request for a key of which this node is no primary, as a whole, to a node that is one.
-// A read may be repeated elsewhere. A write is repeated only if it certainly never arrived, since a
-// second coordinator would give it a second dot. A delete or a new expiry is also repeated after an
+// Forwards a whole request to a primary of its key when this node is not a primary. A read may be
+// retried on another node. A write is retried only if it certainly never arrived, because a second
+// coordinator would give it a second dot. A delete or an expiry change is also retried after an
 // uncertain attempt, on the condition that nothing has been written since (docs/consistency.md).
 //
 // A write that depends on the old value must be decided by one node, the slot leader. It goes
@@ -32,7 +32,7 @@ export interface ForwardedTerms {
   readonly need: QuorumRequirement;
 }
 
-/** Added to the time limit of the coordinator, in milliseconds, for the way of its answer. */
+/** Milliseconds added to the coordinator's timeout to allow for the transit of its response. */
 export const GRACE_MS = 200;
 
 const NO_RESPONSE = {
@@ -43,7 +43,7 @@ const NO_RESPONSE = {
 export class Forwarder {
   readonly #context: ReplicationContext;
   readonly #clocks: LeaderClocks;
-  /** Measures the answer times of forwarded reads. */
+  /** Measures the response times of forwarded reads. */
   readonly hedger: Hedger;
 
   constructor(context: ReplicationContext, hedges: HedgeCounters) {
@@ -57,7 +57,7 @@ export class Forwarder {
     this.hedger.extend();
   }
 
-  /** Rejects if the request itself is wrong. */
+  /** Forwards a read. Rejects if the request itself is invalid. */
   get(
     need: QuorumRequirement,
     request: GetRequest,
@@ -69,8 +69,8 @@ export class Forwarder {
   }
 
   /**
-   * Asks the next primary if one reports that it wrote nothing: a node that has just started may
-   * not see the others yet. Rejects if the request itself is wrong.
+   * Forwards a write. Tries the next primary if a primary reports that it wrote nothing, because a
+   * node that has just started may not see its peers yet. Rejects if the request itself is invalid.
    */
   async write(
     terms: ForwardedTerms,
@@ -97,21 +97,26 @@ export class Forwarder {
         const error = errorOf(answer);
         if (isRequestError(error.code)) throw error;
         unwritten = { ...unwritten, why: { code: error.code, message: lineOf(error) } };
-        // The leader goes on with those that it has taken, so nobody else may decide this one.
+        // The leader still executes the writes that it has accepted, so no other node may decide
+        // this write.
         if (error.code === 'OVERLOADED' && needsRead(request)) return unwritten;
       }
-      // The next one may not know who leads the slot either, and decide beside that node.
+      // The next primary may not know the slot leader either, and could decide concurrently with
+      // the leader.
       if (answer.kind === 'refused' && needsRead(request) && view.isChanging) return unwritten;
       if (answer.kind !== 'wrote') continue;
       if (answer.outcome.kind !== 'not-applied') return this.#localOutcome(answer.outcome);
       unwritten = answer.outcome;
-      // The leader has used up its time, so it is busy and not absent.
+      // The leader has used up the timeout, so it is busy rather than down.
       if (isLate && needsRead(request)) return unwritten;
     }
     return unwritten;
   }
 
-  /** Repeats a write that may have succeeded: indeterminate unless the repetition succeeds. */
+  /**
+   * Retries a write that may have succeeded. The outcome is indeterminate unless the retry
+   * succeeds.
+   */
   async retry(
     terms: ForwardedTerms,
     request: WriteRequest,
@@ -123,8 +128,8 @@ export class Forwarder {
   }
 
   /**
-   * The members that seem alive. Those that are slow or have a full disk come last, except for
-   * writes that depend on the old value: all nodes must send those to the same primary.
+   * Returns the primaries that seem alive. Primaries that are slow or have a full disk come last,
+   * except for writes that depend on the old value, which all nodes must send to the same primary.
    */
   #candidates(request: WriteRequest, primaries: readonly MemberIndex[]): MemberIndex[] {
     const { peers, view } = this.#context;
@@ -161,15 +166,15 @@ function mayRepeat({ conflictRule }: Keyspace, { change, returnPrevious }: Write
 export interface ForwardedGetTask {
   readonly request: GetRequest;
   readonly primaries: readonly MemberIndex[];
-  /** Quorum requirement to report if no node answers. */
+  /** Quorum requirement to report if no node responds. */
   readonly need: QuorumRequirement;
   readonly budgetMs: number;
 }
 
 /**
- * A read that is forwarded to a primary: the first one that seems alive and has not been late
- * recently. The next primary is asked if that one is lost or refuses, and in parallel if it takes
- * longer than usual (hedger.ts).
+ * A read that is forwarded to the first primary that seems alive and has not been late recently.
+ * The next primary is tried if the first is unreachable or rejects the read, or in parallel if the
+ * first takes longer than usual (hedger.ts).
  */
 export class ForwardedGet implements Question, PendingRead {
   readonly request: Request;
@@ -178,16 +183,16 @@ export class ForwardedGet implements Question, PendingRead {
   lateAtMs = 0;
   readonly #context: ReplicationContext;
   readonly #hedger: Hedger;
-  /** Primaries that have not been asked yet, in order of preference. */
+  /** Primaries that have not been contacted yet, in order of preference. */
   readonly #notAsked: MemberIndex[];
   #first: MemberIndex | undefined;
   #hedge: MemberIndex | undefined;
   #probed: MemberIndex | undefined;
   #askedMs = 0;
-  /** Number of answers that may still arrive. */
+  /** Number of responses that may still arrive. */
   #outstanding = 0;
   #best: GetOutcome;
-  /** Undefined before the read starts and after it has ended. */
+  /** The pending result. It is undefined before the read starts and after it has finished. */
   #completion: PromiseWithResolvers<GetOutcome> | undefined;
 
   constructor(context: ReplicationContext, hedger: Hedger, task: ForwardedGetTask) {
@@ -203,7 +208,7 @@ export class ForwardedGet implements Question, PendingRead {
     return this.#completion === undefined;
   }
 
-  /** Rejects if the request itself is wrong. */
+  /** Runs the read. Rejects if the request itself is invalid. */
   run(): Promise<GetOutcome> {
     const hedger = this.#hedger;
     const completion = Promise.withResolvers<GetOutcome>();
@@ -250,7 +255,7 @@ export class ForwardedGet implements Question, PendingRead {
     this.#completion = undefined;
   }
 
-  /** Prefers members that have not been late recently. */
+  /** Sends the read to the next primary, preferring members that have not been late recently. */
   #askNext(): MemberIndex | undefined {
     const hedger = this.#hedger;
     const quick = this.#notAsked.findIndex((member) => !hedger.isLate(member, this.#askedMs));
@@ -265,7 +270,10 @@ export class ForwardedGet implements Question, PendingRead {
     this.#context.peers.ask([member], this);
   }
 
-  /** Also asks a member that reads avoid, to notice its recovery, without waiting for it. */
+  /**
+   * Also sends the read to a member that reads currently avoid, to detect its recovery. The read
+   * does not wait for that member.
+   */
   #probe(): void {
     const hedger = this.#hedger;
     const { view } = this.#context;
@@ -290,7 +298,7 @@ export class ForwardedGet implements Question, PendingRead {
   }
 }
 
-/** Errors of the request itself: every other node would refuse it as well. */
+/** Errors that mean that the request itself is invalid, so every other node would reject it too. */
 const REQUEST_ERRORS: readonly ErrorCode[] = [
   'BAD_CONTEXT',
   'BAD_OPTION',

@@ -1,19 +1,20 @@
-// What the monotonic clocks of leaders say. A forwarded write tells by the clock of the leader when
-// its client began to wait. So the leader knows how much time is left, whatever wall clocks do and
-// however long the frame took: it must not begin a write whose client has been told that nobody
-// knows.
+// Estimates the monotonic clocks of slot leaders. A forwarded write carries the time, on the
+// leader's clock, at which its client began to wait. The leader therefore knows how much time is
+// left, regardless of wall clocks and network delay. It must not begin a write whose client has
+// already been told that the outcome is unknown.
 //
-//   this node    asks ─────────────────────── hears ──────────── a client begins
-//   the leader              its clock says T          T + the time since, at least
+//   this node    sends ────────────────────── receives ───────── a client begins
+//   the leader              its clock reads T         at least T + the time since
 //
-// So a write never seems younger than it is, and older by the way of that answer at most.
+// A write therefore never seems younger than it is, and seems older by at most the transit time of
+// the clock response.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type Answer, answerOf } from '../../protocol/cluster-view.ts';
 import type { Refused, Request } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
-/** Upper bound for the difference in speed of two clocks. */
+/** Upper bound on the relative drift rate of two clocks. */
 const DRIFT = 500e-6;
 /**
  * While a clock is in use it is read again after this time, in milliseconds, and sooner by so many
@@ -22,7 +23,10 @@ const DRIFT = 500e-6;
 const READ_AGAIN_MS = 10_000;
 const SOONER = 100;
 
-/** How release 967a4e78 words its refusal of a late write, which has no error code of its own. */
+/**
+ * The message with which release 967a4e78 rejects a late write. That rejection has no error code of
+ * its own.
+ */
 const LATE_IN_PREVIOUS_RELEASE = /its sender had given up/;
 
 const TOO_LATE: Refused = {
@@ -34,7 +38,7 @@ const TOO_LATE: Refused = {
 
 interface Reading {
   readonly theirMs: number;
-  /** What the clock of this node said then, or later by `tookMs` at most. */
+  /** The local clock at the time of the reading, or at most `tookMs` later. */
   readonly ownMs: number;
   readonly tookMs: number;
 }
@@ -49,8 +53,8 @@ export class LeaderClocks {
   }
 
   /**
-   * What the clock of the member said when that of this node said `ownMs`, or a little less.
-   * Undefined if it is not known yet: then the member is asked.
+   * Converts the local time `ownMs` to the member's clock, erring on the early side. If that clock
+   * is not known yet, requests a reading and returns undefined.
    */
   at(member: MemberIndex, ownMs: number): number | undefined {
     const known = this.#readings.get(member);
@@ -59,15 +63,15 @@ export class LeaderClocks {
     return known && Math.floor(after(known, ownMs));
   }
 
-  /** The same, but waits for the answer. Undefined if there is none. */
+  /** Like at(), but waits for the reading. Returns undefined if the member does not respond. */
   async whenKnown(member: MemberIndex, ownMs: number): Promise<number | undefined> {
     if (!this.#readings.has(member)) await this.#read(member);
     return this.at(member, ownMs);
   }
 
   /**
-   * Forwards a write of a keyspace that is not linearizable. `build` gets the value for `sentMs`.
-   * A write that arrives too late is refused with OVERLOADED. Never rejects.
+   * Forwards a write in a keyspace that is not linearizable. `build` receives the value for
+   * `sentMs`. A write that arrives too late is rejected with OVERLOADED. The promise never rejects.
    */
   async forward(
     member: MemberIndex,
@@ -96,7 +100,10 @@ export class LeaderClocks {
     return TOO_LATE;
   }
 
-  /** To be called when the member refuses a write: it may have another clock since a restart. */
+  /**
+   * Discards the member's reading. Call this when the member rejects a write, because a restart may
+   * have changed its clock.
+   */
   forget(member: MemberIndex): void {
     this.#readings.delete(member);
   }
@@ -116,7 +123,7 @@ export class LeaderClocks {
     if (answer.kind !== 'clock') return;
     const ownMs = clock.monotonicMs();
     const known = this.#readings.get(member);
-    // The later one is nearer to the truth.
+    // Both estimates are lower bounds, so the later estimate is more accurate.
     if (known !== undefined && after(known, ownMs) > answer.ms) return;
     this.#readings.set(member, { theirMs: answer.ms, ownMs, tookMs: ownMs - askedMs });
   }

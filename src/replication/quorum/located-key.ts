@@ -1,23 +1,27 @@
-// Where a key belongs, and how many of those nodes are there for a request at the moment.
+// Describes which nodes replicate a key, and counts how many of them are currently available for a
+// request.
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, type ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { counts, type Progress, type Share } from '../../protocol/quorum-requirement.ts';
 
-/** A key with its keyspace, its primaries and its holders. */
+/** A key with its keyspace, its primaries and all its replicas. */
 export interface LocatedKey {
   readonly keyspace: Keyspace;
   readonly at: KeyAt;
-  /** They coordinate requests of the key and answer its reads. */
+  /** The nodes that coordinate requests for the key and serve its reads. */
   readonly primaries: readonly MemberIndex[];
-  /** They must get its writes. While the slot moves, these are more than the primaries. */
+  /**
+   * The nodes that must receive writes of the key. During a slot migration, these include pending
+   * replicas as well as the primaries.
+   */
   readonly holders: readonly MemberIndex[];
 }
 
 /**
- * How many nodes could take a write of the key at the moment, out of those that `share` counts: the
- * primaries that seem alive, and one fallback for each of the others. If the keyspace places its
+ * Returns how many of the nodes that `share` counts could currently accept a write of the key: the
+ * primaries that seem alive, plus one fallback for each other primary. If the keyspace places its
  * copies by data center, a fallback replaces only primaries of its own data center.
  */
 export function availableFor(view: ClusterView, located: LocatedKey, share: Share): Progress {
@@ -49,7 +53,10 @@ function countAvailable(view: ClusterView, located: LocatedKey, share: Share): n
   return Math.min(most, alive + own + others.length);
 }
 
-/** Whether this node is where the share counts answers, so that it could stand in for a holder. */
+/**
+ * Whether this node is in the data center that the share counts, so that it could act as a fallback
+ * there.
+ */
 function isInPlace({ dataCenter }: Share, view: ClusterView): boolean {
   return dataCenter === undefined || view.dataCenterOf(view.self) === dataCenter;
 }

@@ -1,4 +1,4 @@
-// What the merge function of a keyspace makes of the siblings that a read has found.
+// Applies the merge function of a keyspace to the siblings that a read has found.
 
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
@@ -17,7 +17,7 @@ export interface MergedValues {
   readonly merge?: MergeReport;
 }
 
-/** `siblings` has at least one element, the newest first. Never throws or rejects. */
+/** Merges `siblings`, which must be non-empty and ordered newest first. Never throws or rejects. */
 export function mergedValues(
   merger: Merger,
   { name, merge: rule, limits }: Keyspace,
@@ -44,7 +44,8 @@ export function mergedValues(
 }
 
 /**
- * The merged value has the dot and time of the newest sibling, and expires with the last of them.
+ * The merged value has the dot and time of the newest sibling, and expires when the last sibling
+ * expires.
  */
 function mergedValueOf(siblings: readonly LiveValue[], value: Buffer): LiveValue {
   const [{ dot, time }] = siblings as readonly [LiveValue];
@@ -53,7 +54,7 @@ function mergedValueOf(siblings: readonly LiveValue[], value: Buffer): LiveValue
   return { value, expiresAt, dot, time };
 }
 
-/** For a caller that needs a single value. */
+/** Returns the MERGE_FAILED error for a caller that needs a single value. */
 export function mergeFailed(why: string): KvorumError {
   const fix = 'Read them all with KV.GET or over HTTP, and write one with the context of that.';
   return new KvorumError('MERGE_FAILED', `the siblings could not be merged: ${why}`, fix);

@@ -49,7 +49,11 @@ export class RequestPlacement {
     return this.isPrimary(located) || this.coordinators(located).includes(this.#context.view.self);
   }
 
-  /** After a start it would pass over live primaries, and go by its own copy, which is old. */
+  /**
+   * Whether this node may coordinate a forwarded request. It may not while the state of a replica
+   * is unknown, as after a start, because it would skip live primaries and rely on its stale local
+   * copy.
+   */
   takesForwarded(located: LocatedKey): boolean {
     const { view } = this.#context;
     return this.mayCoordinate(located) && !located.holders.some((each) => view.isUnknown(each));
@@ -63,8 +67,8 @@ export class RequestPlacement {
   }
 
   /**
-   * The primary whose place this node takes in the quorum: itself, or one that it replaces as a
-   * fallback, if possible in its own data center.
+   * Returns the primary that this node counts as in the quorum: itself, or a primary that it
+   * replaces as a fallback, preferably in its own data center.
    */
   countedAs({ keyspace, primaries }: LocatedKey): MemberIndex {
     const { view } = this.#context;
@@ -81,7 +85,9 @@ export class RequestPlacement {
     return this.#context.view.dataCenterOf(this.#context.view.self);
   }
 
-  /** Adds this node's data center, which is what `local` means to the client that asked it. */
+  /**
+   * Adds this node's data center to the request, because that is what `local` means to the client.
+   */
   withHome(request: WriteRequest): WriteRequest {
     return { home: this.home, ...request };
   }
@@ -97,7 +103,7 @@ export class RequestPlacement {
     });
   }
 
-  /** While the slot moves, the write needs enough copies on both sides. */
+  /** During a slot migration, the write needs a quorum among both the old and the new replicas. */
   needOfWrite(
     request: Pick<WriteRequest, 'w' | 'home'>,
     { keyspace, at, primaries }: LocatedKey,

@@ -1,6 +1,7 @@
 // Anti-entropy: periodically compares this node with every other replica of its slots and repairs
-// what differs. Members from which lost slots are still to be rebuilt (rebuild-state.ts) are
-// compared without waiting for the next period. What this node lacks altogether is copied first.
+// the differences. Members that are needed to rebuild lost slots (rebuild-state.ts) are compared
+// without waiting for the next period. Slots that are missing entirely on this node are bulk-copied
+// first.
 
 import { messageOf } from '../../base/errors.ts';
 import { ALL_SLOTS } from '../../base/ids.ts';
@@ -11,15 +12,15 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { Comparison } from './comparison.ts';
 import { SlotCopier } from './slot-copier.ts';
 
-/** How far the copies of another member are in sync with those of this node. */
+/** The sync status between another member's replicas and this node's replicas. */
 export interface SyncState {
-  /** When all shared slots were last equal, in ms since 1970; 0 if they never were. */
+  /** The time at which all shared slots were last equal, in ms since 1970; 0 if they never were. */
   readonly inSyncMs: number;
   /** Number of slots that differed in the latest comparison, over all keyspaces. */
   readonly slotsDiffering: number;
   /**
-   * When the slot that was compared least recently was last in sync, in ms since 1970; 0 if a slot
-   * never was.
+   * The time at which the least recently compared slot was last in sync, in ms since 1970; 0 if
+   * some slot has never been in sync.
    */
   readonly oldestSlotMs: number;
 }
@@ -27,11 +28,11 @@ export interface SyncState {
 export interface AntiEntropyPace {
   /** Milliseconds between two comparisons with all members. */
   readonly periodMs: number;
-  /** Limit for copying whole slots from other members; by default there is none. */
+  /** Rate limit for copying whole slots from other members. Unlimited by default. */
   readonly moveBytesPerSecond?: number | undefined;
 }
 
-/** Interval at which it is checked whether a comparison is due. */
+/** Interval between checks for a due comparison. */
 const LOOK_MS = 1_000;
 
 /**
@@ -46,12 +47,12 @@ export class AntiEntropy {
   /** Milliseconds between two comparisons with all members. */
   readonly #periodMs: number;
   readonly #states = new Map<MemberIndex, SyncState>();
-  /** When the next comparison with all members is due, on the monotonic clock. */
+  /** The monotonic time at which the next comparison with all members is due. */
   #dueMs = 0;
   #rebuildPauseMs = REBUILD_PAUSE_MS;
-  /** The epoch up to which the slots that this node lacks have been copied. */
+  /** The latest epoch for which this node's missing slots have been copied. */
   #copiedEpoch = -1;
-  /** Slots that became rebuilt during this round. */
+  /** Number of slots rebuilt during this round. */
   #slotsRecovered = 0;
   #timer: Timer | undefined;
 
@@ -62,7 +63,10 @@ export class AntiEntropy {
     this.copier = new SlotCopier(context, pace.moveBytesPerSecond);
   }
 
-  /** By member; only members that share slots with this node and were compared. */
+  /**
+   * Maps a member to its sync state. Includes only members that share slots with this node and have
+   * been compared.
+   */
   get states(): ReadonlyMap<MemberIndex, SyncState> {
     return this.#states;
   }
@@ -85,7 +89,10 @@ export class AntiEntropy {
     this.#timer = clock.about(Math.min(pauseMs, this.#periodMs), () => this.#run());
   }
 
-  /** One round: all members if the period has passed, otherwise only those needed for a rebuild. */
+  /**
+   * Runs one round: compares with all members if the period has elapsed, otherwise only with the
+   * members needed for a rebuild.
+   */
   async #run(): Promise<void> {
     const { admission, clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
@@ -104,7 +111,8 @@ export class AntiEntropy {
         await this.#copy();
         await this.#compareWith(member);
       } catch (error) {
-        // The disk of this node failed. Client requests report that too; the next round retries.
+        // The local disk failed. Client requests report the failure too, and the next round
+        // retries.
         this.#context.log.warn('not compared', { member, why: messageOf(error) });
       }
     }
@@ -114,8 +122,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Copies what this node lacks altogether, once in a round and whenever it has got further slots.
-   * The next comparison would fetch their keys one by one.
+   * Bulk-copies the slots that are missing entirely, once per round and whenever this node is
+   * assigned more slots. Otherwise the next comparison would fetch their keys one by one.
    */
   async #copy(): Promise<void> {
     const { rebuild, view } = this.#context;
@@ -134,8 +142,9 @@ export class AntiEntropy {
     for (const keyspace of shared) {
       if (!view.isAlive(member)) return;
       const differing = await this.#compareIn(keyspace, member);
-      // A keyspace that the other side does not know or cannot read must not stop the comparison of
-      // the rest. A node of an earlier release has no numbered databases, and so no data in them.
+      // A keyspace that the peer does not know or cannot read must not stop the comparison of the
+      // other keyspaces. A node running an earlier release has no numbered databases, and so no
+      // data in them.
       if (differing !== undefined) slotsDiffering += differing;
       else if (!isPlainDatabase(keyspace)) isComplete = false;
     }
@@ -146,9 +155,9 @@ export class AntiEntropy {
   }
 
   /**
-   * The keyspaces worth comparing. Databases without a configuration are skipped while this node
-   * holds no data in them and is not rebuilding them: if the other member holds data, it starts the
-   * comparison itself.
+   * Returns the keyspaces to compare with the member. Databases without a configuration are skipped
+   * while this node holds no data in them and is not rebuilding them: if the other member holds
+   * data, it starts the comparison itself.
    */
   #keyspacesFor(member: MemberIndex): Keyspace[] {
     const { engine, keyspaces, rebuild } = this.#context;
@@ -162,7 +171,7 @@ export class AntiEntropy {
     );
   }
 
-  /** Number of slots that differed; undefined if the comparison was incomplete. */
+  /** Returns the number of slots that differed, or undefined if the comparison was incomplete. */
   async #compareIn(keyspace: Keyspace, member: MemberIndex) {
     const result = await this.#comparison.run({ member, keyspace, ...ALL_SLOTS });
     this.#slotsRecovered += result?.recovered ?? 0;

@@ -58,7 +58,7 @@ class Pair {
     await side.replica.merge(KEYSPACE, at, object);
   }
 
-  /** Writes to both sides for a second: some keys on one of them, some on both. */
+  /** Writes for one second: some keys to one side only, some to both sides. */
   async write(names: readonly string[]): Promise<void> {
     for (const [i, name] of names.entries()) {
       if (i % 3 !== 0) await this.#put(this.one, name, 2 + i, 5);
@@ -67,7 +67,7 @@ class Pair {
     }
   }
 
-  /** The result that `one` gets, and the messages that the two exchange for it. */
+  /** Runs a comparison from node `one`. Returns its result and the messages exchanged. */
   async compare(isComplete = true): Promise<{ result: ComparisonResult; traffic: Traffic }> {
     const { one, world } = this;
     one.traffic = new Traffic();
@@ -101,7 +101,10 @@ function damage(engine: Engine, damaged: Slot): void {
   };
 }
 
-/** Keys in separate slots or with one hash tag, and how many writes each side knows of them. */
+/**
+ * Generates keys in separate slots or with a shared hash tag, and the number of writes to each key
+ * that each side has seen.
+ */
 const names = fc.oneof(
   fc.nat(40).map((n) => `key-${n}`),
   fc.nat(40).map((n) => `{tag}-${n}`),
@@ -138,11 +141,11 @@ test('in a slot with many keys, a single difference is found through its bucket'
   const { result, traffic } = await pair.compare();
   equal(result.differing, 1);
   deepEqual(pair.moved, { sent: 0, fetched: 1 });
-  // The fingerprints of one key in 32, with 3 bytes each, and 256 bytes of bucket digests.
+  // Expected size: 3-byte fingerprints for one key in 32, plus 256 bytes of bucket digests.
   ok(traffic.bytesOf('compare-buckets', 'compare-keys') < 256 + 200 + 4 * 50);
 });
 
-test('a large slot that one side lacks is compared in several messages', async () => {
+test('a large slot that is missing on one side is compared in several messages', async () => {
   const pair = await Pair.open();
   for (let n = 0; n < 5_000; n++) await pair.put(pair.two, `{tag}-${n}`);
   const { result } = await pair.compare();
@@ -159,7 +162,7 @@ test('a slot that only this side has is sent completely', async () => {
   deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
 });
 
-test('a slot that only the other side is rebuilding is left to it', async () => {
+test('a slot that only the peer is rebuilding is left for the peer to copy', async () => {
   const pair = await Pair.open();
   const { one, two, world } = pair;
   for (let n = 0; n < 100; n++) await pair.put(one, `key-${n}`);
@@ -188,7 +191,7 @@ test('ten differences cost a few kilobytes, and concurrent writes are kept', asy
   deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
 });
 
-test('a slot that the other side cannot read does not stop the repair of the others', async () => {
+test('a slot that the peer cannot read does not block the repair of other slots', async () => {
   const names = Array.from({ length: 40 }, (_, n) => `key-${n}`);
   const damaged = slotOf(Buffer.from('key-20'));
   const pair = await Pair.open(damaged);
@@ -196,12 +199,12 @@ test('a slot that the other side cannot read does not stop the repair of the oth
   const { result, traffic } = await pair.compare(false);
   deepEqual(pair.moved, { sent: names.length - 1, fetched: 0 });
   deepEqual([[...result.lacking], [...result.outOfSync]], [[damaged], [damaged]]);
-  // Five questions find the forty slots, which form three groups. A group with a damaged slot takes
+  // Five requests find the forty slots, which form three groups. A group with a corrupt slot needs
   // three requests.
   ok(traffic.messages <= 2 * (5 + 5 + names.length), `${traffic.messages} messages`);
 });
 
-test('an old copy is given up for a deletion that the other side has purged', async () => {
+test("a stale copy is dropped if the peer has purged the key's tombstone", async () => {
   const pair = await Pair.open();
   const { one, two, world } = pair;
   await pair.put(one, 'key');

@@ -1,15 +1,15 @@
-// One comparison of this node with another member, for a range of slots of one keyspace. Both sides
-// descend a hash tree to find the slots whose digests differ, then `SlotRepair` exchanges the
-// objects that differ. If all shared slots are equal, this costs one message of 300 bytes and an
-// answer of a few bytes.
+// Compares this node with another member over a range of slots of one keyspace. Both sides descend
+// a hash tree to find the slots whose digests differ, then `SlotRepair` exchanges the objects that
+// differ. If all shared slots are equal, the cost is one 300-byte request and a response of a few
+// bytes.
 //
 // A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
-// and only slots that differ both times are repaired. A slot that is written all the time always
-// differs, so the keys in flight are first taken out of its digests (snapshot-comparison.ts).
+// and only slots that differ both times are repaired. A continuously written slot always differs,
+// so the keys with writes in flight are first subtracted from its digests (snapshot-comparison.ts).
 //
 // Digests can differ permanently although no key does, because the two sides pruned their contexts
-// at different places. Such a pair of digests is remembered, and the slot is skipped until one of
-// the two changes.
+// at different points. Such a pair of digests is remembered, and the slot is skipped until either
+// digest changes.
 
 import { assert } from '../../base/assert.ts';
 import { fanOut } from '../../base/fan-out.ts';
@@ -53,7 +53,7 @@ export interface ComparisonCounters extends ExchangeCounters {
   readonly slotsRepaired: number;
 }
 
-/** What to compare: the slots of this range that both nodes replicate. */
+/** The scope of a comparison: the slots in this range that both nodes replicate. */
 export interface Compared extends ComparedSlots {
   /** Reports progress: called whenever some slots are finished. */
   readonly onSlots?: (done: SlotsDone) => void;
@@ -71,15 +71,18 @@ export interface SlotsDone {
 export interface ComparisonResult {
   /** Number of slots in which at least one key differed. */
   readonly differing: number;
-  /** Slots for which the other side may hold data that this node lacks. */
+  /** Slots in which the peer may hold data that is missing on this node. */
   readonly lacking: ReadonlySet<Slot>;
   /** Slots in which the two copies may still differ. */
   readonly outOfSync: ReadonlySet<Slot>;
-  /** Whether the other side answered every question. */
+  /** Whether the peer responded to every request. */
   readonly isComplete: boolean;
 }
 
-/** With the number of slots that were in sync with the member for the first time in a rebuild. */
+/**
+ * A comparison result plus the number of rebuilding slots that were in sync with the member for the
+ * first time.
+ */
 export interface NotedResult extends ComparisonResult {
   readonly recovered: number;
 }
@@ -88,18 +91,18 @@ export interface NotedResult extends ComparisonResult {
 const CONFIRM_MS = 500;
 
 /**
- * Groups of slots that are repaired concurrently, because each waits for several answers. A
+ * Number of slot groups repaired concurrently, because each group waits for several responses. A
  * `PacedWindow` bounds the number of keys in flight.
  */
 const GROUPS_AT_ONCE = 4;
 
 /**
- * The slots that one question is about. If all of them differ, each side works on it for a
- * millisecond or two, and requests wait meanwhile.
+ * Maximum number of slots covered by one request. If all of them differ, each side spends a
+ * millisecond or two on the request, during which client requests wait.
  */
 const SLOTS_ASKED_MAX = 1_024;
 
-/** The slots that differ, each with its two digests in the form `ours theirs`. */
+/** Maps each differing slot to its two digests, in the form `ours theirs`. */
 type Differing = ReadonlyMap<Slot, string>;
 
 const NO_SLOTS: ReadonlySet<Slot> = new Set();
@@ -111,8 +114,8 @@ const IN_SYNC: ComparisonResult = {
   isComplete: true,
 };
 /**
- * The other side is of a release that does not have this Redis database. So it has no data in it,
- * and a rebuild must not wait for it.
+ * The result when the peer runs a release without this Redis database. The peer has no data in the
+ * database, so a rebuild must not wait for it.
  */
 const NOT_THERE: ComparisonResult = { ...IN_SYNC, isComplete: false };
 
@@ -124,7 +127,7 @@ export class Comparison {
   readonly #context: ReplicationContext;
   readonly #window = new PacedWindow();
   readonly #repair: SlotRepair;
-  /** Pairs of digests that differ although no key does; by member, keyspace and slot. */
+  /** Pairs of digests that differ although no key does, keyed by member, keyspace and slot. */
   readonly #ignoredDigests = new Map<string, string>();
   #exchanges = 0;
   #slotsRepaired = 0;
@@ -162,7 +165,7 @@ export class Comparison {
     this.snapshots.close();
   }
 
-  /** Answers the digest request of another member that compares itself with this node. */
+  /** Responds to a digest request from a member that is comparing itself with this node. */
   digestsFor({ keyspace, from, nodes }: CompareRequest): Reply {
     const { engine, view } = this.#context;
     const member = view.memberNumbered(from);
@@ -172,7 +175,7 @@ export class Comparison {
     return { kind: 'digests', nodes: answerTo(shared, nodes) };
   }
 
-  /** Tells which buckets of a slot differ. Rejects if the local disk fails. */
+  /** Reports which buckets of a slot differ. Rejects if the local disk fails. */
   async bucketsFor({ keyspace, slot, buckets }: BucketsRequest): Promise<Reply> {
     const { engine, digestSeed } = this.#context;
     const ours = await bucketDigests(engine, digestSeed, keyspace, slot);
@@ -187,8 +190,8 @@ export class Comparison {
   }
 
   /**
-   * Compares and repairs, and records which slots are in sync. The result is undefined if the other
-   * side did not answer, or if this comparison was closed. Rejects if the local disk fails.
+   * Compares and repairs, and records which slots are in sync. Resolves to undefined if the peer
+   * did not respond or this comparison was closed. Rejects if the local disk fails.
    */
   async run(compared: Compared): Promise<NotedResult | undefined> {
     const { clock, rebuild, view } = this.#context;
@@ -198,7 +201,8 @@ export class Comparison {
     const [begunMs, fromMs] = [clock.wallMs(), clock.monotonicMs()];
     const result = await this.#compare(compared);
     if (!(await this.#takeTerms(compared))) return undefined;
-    // Which slots were compared depends on the topology.
+    // Discard the result if the topology changed, because the topology determines which slots were
+    // compared.
     if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
     if (watermarks !== undefined) await this.handOver.end(compared, watermarks, result.lacking);
     const inSync = { except: result.lacking, fromMs, fromSlot, toSlot };
@@ -208,8 +212,9 @@ export class Comparison {
   }
 
   /**
-   * Before this node votes in slots that are being rebuilt, it takes over which terms the others
-   * have promised there: whoever asked for a term that this node has forgotten had promised it too.
+   * Adopts the terms that the member has promised for rebuilding slots, before this node votes in
+   * those slots. This recovers any promise that this node has lost, because the candidate that
+   * requested the term also promised it.
    */
   async #takeTerms({ keyspace, member }: Compared): Promise<boolean> {
     const { peers, rebuild, requestMs, terms } = this.#context;
@@ -252,8 +257,8 @@ export class Comparison {
   }
 
   /**
-   * The slots that differ only by writes in flight. It examines the slots that were written since
-   * the `first` comparison, and the slots that are too large to be read without need.
+   * Returns the slots that differ only by writes in flight. Examines the slots written since the
+   * `first` comparison, and the slots that are too large to scan unnecessarily.
    */
   async #agreedDespiteWrites(
     { keyspace, member }: Compared,
@@ -277,8 +282,8 @@ export class Comparison {
   }
 
   /**
-   * The slots that the member is rebuilding and this node is not. The member copies them as a whole
-   * (slot-copier.ts) and then compares them by itself. Sent key by key from here, they would cost
+   * Returns the slots that the member is rebuilding and this node is not. The member bulk-copies
+   * these slots (slot-copier.ts) and then compares them itself. Sending them key by key would cost
    * both nodes several times as much.
    */
   async #slotsLeftTo(
@@ -288,14 +293,14 @@ export class Comparison {
     const { peers, rebuild, requestMs } = this.#context;
     const slots = differing.map(([slot]) => slot);
     const complete = SlotSet.of(slots).without(rebuild.slotsIn(keyspace));
-    // A node of an earlier release copies nothing as a whole.
+    // A node running an earlier release does not bulk-copy slots.
     if (complete.size === 0 || peers.supports(member, 'decrees') !== true) return NO_SLOTS;
     const request = { kind: 'read-watermarks', keyspace, slots: complete.toBits() } as const;
     const answer = await answerOf(peers, member, request, requestMs);
     return answer.kind === 'watermarks' ? new Set(answer.rebuilding) : NO_SLOTS;
   }
 
-  /** `left`: slots that differ as well, and are not repaired here. */
+  /** `left` contains slots that also differ but are left for the peer to repair. */
   async #repairAll(
     compared: Compared,
     slots: readonly [Slot, string][],
@@ -320,8 +325,8 @@ export class Comparison {
   }
 
   /**
-   * Omits slots that could not be compared completely. The result is empty once this comparison is
-   * closed.
+   * Repairs a group of slots. The result omits slots that could not be compared completely, and is
+   * empty once this comparison is closed.
    */
   async #repairGroup(
     compared: Compared,
@@ -339,8 +344,8 @@ export class Comparison {
   }
 
   /**
-   * The slots below these tree nodes whose digests differ; undefined if the other side did not
-   * answer, `not-there` if it does not have this database.
+   * Returns the slots under these tree nodes whose digests differ. Returns undefined if the peer
+   * did not respond, and `not-there` if the peer does not have this database.
    */
   async #differing(
     compared: Compared,
@@ -375,7 +380,10 @@ export class Comparison {
   }
 }
 
-/** Splits nodes of one level, which are leaves or stand over 64 slots, if they are many. */
+/**
+ * Splits the tree nodes of one level (leaves, or nodes covering 64 slots each) into one batch per
+ * request.
+ */
 function questionsAbout(nodes: readonly TreeNode[]): TreeNode[][] {
   return groupsOf(nodes, isLeaf(nodes[0] as TreeNode) ? SLOTS_ASKED_MAX : SLOTS_ASKED_MAX / 64);
 }
@@ -391,17 +399,17 @@ function nameOf({ member, keyspace }: Compared, slot: Slot): string {
 }
 
 // The tree exchange. The requester sends its digests of some tree nodes, and the responder returns
-// its own digests of those children that differ. The requester then continues with what differs in
-// that answer, so each round trip descends two levels.
+// its own digests of the children that differ. The requester then continues with the differences in
+// that response, so each round trip descends two levels.
 //
-// Neither side keeps state between the messages, so the data may change meanwhile. A difference
-// that exists throughout the exchange is found; one that a write in flight causes may be missed.
+// Neither side keeps state between messages, so the data may change meanwhile. A difference that
+// exists throughout the exchange is found; a difference caused by a write in flight may be missed.
 
 export interface HashTree {
   digestsOf(node: TreeNode): NodeDigests;
 }
 
-/** What the requester concludes from an answer. */
+/** The differences that the requester derives from a response. */
 export interface TreeDiff {
   /** Tree nodes whose digests are to be sent in the next round trip; empty at the end. */
   readonly next: TreeNode[];
@@ -409,10 +417,10 @@ export interface TreeDiff {
   readonly differing: Map<Slot, string>;
 }
 
-/** Round trips from the root to the leaves. */
+/** Number of round trips from the root to the leaves. */
 export const TURNS_MAX = 2;
 
-/** The responder's digests of all children that differ from those of the requester. */
+/** Returns the responder's digests of all children that differ from the requester's digests. */
 export function answerTo(tree: HashTree, told: readonly NodeDigests[]): NodeDigests[] {
   const answer: NodeDigests[] = [];
   for (const { node, digests } of told) {
@@ -424,7 +432,7 @@ export function answerTo(tree: HashTree, told: readonly NodeDigests[]): NodeDige
   return answer;
 }
 
-/** What differs between the responder's answer and the requester's own tree. */
+/** Returns the differences between the response and the requester's own tree. */
 export function treeDiffOf(tree: HashTree, answer: readonly NodeDigests[]): TreeDiff {
   const next: TreeNode[] = [];
   const differing = new Map<Slot, string>();
@@ -439,7 +447,7 @@ export function treeDiffOf(tree: HashTree, answer: readonly NodeDigests[]): Tree
   return { next, differing };
 }
 
-/** The tree node whose digest is at index `place` in the digests sent for `node`. */
+/** Returns the tree node whose digest is at `index` in the digests sent for `node`. */
 function nodeAt(node: TreeNode, place: number): TreeNode {
   return isLeaf(node) ? node : firstChildOf(node) + place;
 }

@@ -16,13 +16,15 @@ const AT = { keyspace: 0 as KeyspaceNumber, slot: 5 as Slot };
 
 const SMALL = { memtableBytesMax: 600 };
 
-/** The node's own records on the disk. */
+/** Returns the node's metadata records from disk. */
 async function recordsOf(engine: Engine): Promise<readonly Entry[]> {
   const limits = { entriesMax: 100, bytesMax: 1e6 };
   return (await engine.scan({ keyspace: PURGE_KEYSPACE, ...ALL_SLOTS }, limits)).entries;
 }
 
-/** A directory with the promise of a term in a table, and the record of it. */
+/**
+ * Creates a data directory with a term promise in an SSTable, and returns the promise's record too.
+ */
 async function withPromise(): Promise<{ server: TestServer; record: Entry; tables: string[] }> {
   const server = new TestServer();
   const engine = await server.restart(SMALL);
@@ -38,11 +40,11 @@ async function withPromise(): Promise<{ server: TestServer; record: Entry; table
   return { server, record: record as Entry, tables };
 }
 
-test('a node whose disk is nearly full keeps its promises when it heals their table', async () => {
+test('a node with a nearly full disk keeps its term promises during a repair', async () => {
   const { server, record, tables } = await withPromise();
   const { directory } = server.machine;
   for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
-  // So large a reserve leaves no space but for what frees some.
+  // With such a large reserve, only writes that free space are allowed.
   const host = server.machine.boot();
   const reserve = { kind: 'bytes', bytes: 1e15 } as const;
   const engine = await server.settle(openEngine(host, OWNER, { ...SMALL, reserve }));
@@ -64,7 +66,7 @@ test('a node whose disk is nearly full keeps its promises when it heals their ta
   deepEqual([healed?.slot, healed?.value], [AT.slot, record.value]);
 });
 
-test('a start finds out which promises it cannot read, before the damage is listed', async () => {
+test('startup detects unreadable term promises before the corruption is listed', async () => {
   const { server, tables } = await withPromise();
   for (const name of tables) server.machine.directory.rot(name, 30);
   const engine = await server.restart(SMALL);
@@ -75,7 +77,7 @@ test('a start finds out which promises it cannot read, before the damage is list
   deepEqual([...unreadable], [AT.slot]);
 });
 
-test('a dropped slot loses its watermark, also one that only a later start can read', async () => {
+test('a dropped slot loses its watermark, even if that is unreadable until a restart', async () => {
   const server = new TestServer();
   const start = async () => {
     const engine = await server.restart(SMALL);

@@ -1,19 +1,20 @@
 // Repairs corruption on the disk of this node: a slot with unreadable data is dropped and rebuilt
-// from the other replicas. Always the whole slot, because it is unknown which keys the unreadable
-// part held, and because the digest of the slot still includes them.
+// from the other replicas. The whole slot is dropped, because it is unknown which keys the
+// unreadable part held, and because the digest of the slot still includes them.
 //
-// A slot is dropped only if no readable data is lost by that. Either of these must hold:
+// A slot is dropped only if no readable data is lost as a result. One of these conditions must
+// hold:
 //
-//   1. Another primary can list exactly what was ever written to this copy. Its digest proves that,
-//      because damage does not change the digest that this node keeps in memory.
-//   2. All other primaries that answer reads can list the slot, none of them is rebuilding it, and
+//   1. Another primary can list exactly what was ever written to this copy. Its digest proves
+//      this, because corruption does not change the digest that this node keeps in memory.
+//   2. All other primaries that serve reads can list the slot, none of them is rebuilding it, and
 //      they have received everything that is readable here. This covers slots whose digests never
-//      match: the others have newer versions, or this node holds hinted copies only. Of an
-//      acknowledged write that is unreadable here, another of the W copies exists elsewhere. Who is
-//      to answer reads only after a move does not matter: it waits for this copy itself.
+//      match: the other primaries have newer versions, or this node holds only hinted copies. If
+//      an acknowledged write is unreadable here, another of its W copies exists elsewhere. Pending
+//      replicas of a migration are ignored, because they are themselves waiting for this copy.
 //
-// In both cases this node first takes a new actor, because the slot it is about to forget contains
-// writes of the present one (own-actor.ts). Then, in one turn of the event loop:
+// In both cases this node first switches to a new actor, because the slot that it is about to drop
+// contains writes of the current actor (own-actor.ts). Then, in one event-loop tick:
 //
 //   - the purge watermark of the slot is withdrawn, since it covers data that is about to go, and
 //     purge rounds on the slot fail
@@ -21,8 +22,8 @@
 //     with all other replicas (rebuild-state.ts)
 //   - the slot is dropped; the damaged file is deleted with the last slot that it contains
 //
-// Anti-entropy then fetches the data. The node's own records (hints, watermarks) need no replica:
-// they are written again from memory.
+// Anti-entropy then fetches the data. The node's metadata records (hints, watermarks) need no
+// replica, because they are rewritten from memory.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
@@ -46,11 +47,13 @@ import { HINTS_KEYSPACE } from '../replica/hint-store.ts';
 import { readableIn } from '../replica/readable-entries.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
 
-/** Interval between checks for damage. */
+/** Interval between checks for corruption. */
 const LOOK_MS = 1_000;
-/** Slots checked concurrently: for each, another node reads its copy. */
+/**
+ * Number of slots checked concurrently. Each check makes another node read its copy of the slot.
+ */
 const SLOTS_AT_ONCE = 8;
-/** Slots dropped together, so that one record marks them all as rebuilding. */
+/** Number of slots dropped together, so that one record marks them all as rebuilding. */
 const SLOTS_AT_A_TIME = 256;
 /** Digest of a slot without data. */
 const EMPTY: Digest = { high: 0, low: 0 };
@@ -62,9 +65,9 @@ export class DamageHealer {
   readonly #context: ReplicationContext;
   readonly #rounds: RoundMember;
   /**
-   * For each dropped slot, the files that were damaged at that time. New data of the slot is never
-   * written to these files, but a table with new data may still refer to them because of another
-   * slot. Without this record such a slot would be dropped again and again.
+   * Maps each dropped slot to the files that were corrupt when it was dropped. New data of the slot
+   * is never written to these files, but a table with new data may still refer to them because of
+   * another slot. Without this record such a slot would be dropped repeatedly.
    */
   readonly #dropped = new Map<string, ReadonlySet<string>>();
   #timer: Timer | undefined;
@@ -99,13 +102,13 @@ export class DamageHealer {
       if (isHealed && !this.#isClosed) this.#healOwnRecords();
       if (isHealed && !this.#isClosed) await this.#healHints();
     } catch (error) {
-      // The disk also refuses writes then, and the writers report that.
+      // In this case the disk also rejects writes, and the writers report the failure.
       if (!(error instanceof KvorumError)) throw error;
       this.#context.log.warn('damage not healed', { why: messageOf(error) });
     }
   }
 
-  /** Returns whether the keyspace contains no damage any more. */
+  /** Repairs a keyspace. Returns whether it is free of corruption afterwards. */
   async #healIn(keyspace: Keyspace): Promise<boolean> {
     const { actor, engine, log } = this.#context;
     const files = new Set(engine.stats().damaged.map(({ file }) => file));
@@ -121,7 +124,7 @@ export class DamageHealer {
     return damaged.length === dropped;
   }
 
-  /** The slots with damage, except those dropped since the present files were damaged. */
+  /** Returns the corrupt slots, except for slots already dropped since `files` became corrupt. */
   #damagedSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
     return [...this.#context.engine.damagedSlots(keyspace.number)].filter((slot) => {
       return !this.#dropped.get(nameOf(keyspace, slot))?.isSupersetOf(files);
@@ -132,7 +135,7 @@ export class DamageHealer {
     for (const slot of slots) this.#dropped.set(nameOf(keyspace, slot), files);
   }
 
-  /** Drops those of the slots that the other replicas can restore. Returns their number. */
+  /** Drops the slots that the other replicas can restore, and returns their number. */
   async #dropRestorable(
     keyspace: Keyspace,
     all: readonly Slot[],
@@ -156,7 +159,10 @@ export class DamageHealer {
     return dropped;
   }
 
-  /** Damaged slots that are empty, or that this node neither replicates nor keeps for hints. */
+  /**
+   * Returns the corrupt slots that are empty, or that this node neither replicates nor keeps for
+   * hints.
+   */
   #unneededSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
     const { hints, replica, view } = this.#context;
     const inTurn = replica.slotsInTurn(keyspace.number);
@@ -167,7 +173,9 @@ export class DamageHealer {
     });
   }
 
-  /** The digest of this node's copy if the other replicas can restore it, otherwise undefined. */
+  /**
+   * Returns the digest of the local copy if the other replicas can restore it, otherwise undefined.
+   */
   async #restorableDigest(at: SlotAt): Promise<Digest | undefined> {
     const { view } = this.#context;
     const keyspace = view.keyspace(at.keyspace);
@@ -209,7 +217,7 @@ export class DamageHealer {
     return digestOfCopy(this.#context.engine, at);
   }
 
-  /** Writes the node's own records (watermarks, dead slots, rebuild state) again from memory. */
+  /** Rewrites the node's metadata records (watermarks, dead slots, rebuild state) from memory. */
   #healOwnRecords(): void {
     const { dead, engine, watermarks, log, rebuild, terms } = this.#context;
     if (engine.damagedSlots(PURGE_KEYSPACE).size === 0) return;
@@ -219,9 +227,10 @@ export class DamageHealer {
   }
 
   /**
-   * Without readable hints it is unknown which copy is kept for which node. Every slot that this
-   * node keeps only for others is therefore handed back to its primaries, and then all hints are
-   * dropped. Anti-entropy brings the targets whatever else they lack, so all of them must be alive.
+   * Repairs corrupt hints. Without readable hints it is unknown which copy is kept for which node.
+   * Every slot that this node keeps only for other nodes is therefore handed back to its primaries,
+   * and then all hints are dropped. Anti-entropy delivers whatever else the hint targets are
+   * missing, so all targets must be alive.
    */
   async #healHints(): Promise<void> {
     const { engine, hints, keyspaces, log, view } = this.#context;
@@ -238,7 +247,9 @@ export class DamageHealer {
     log.info('damaged hints dropped');
   }
 
-  /** Slots that this node does not replicate but has data of, or is about to. */
+  /**
+   * Returns the slots that this node does not replicate but has data for, or is about to write to.
+   */
   #keptForOthers(keyspace: Keyspace): Slot[] {
     const { replica, view } = this.#context;
     const inTurn = replica.slotsInTurn(keyspace.number);
@@ -253,7 +264,8 @@ export class DamageHealer {
 }
 
 /**
- * Makes this node forget slots. It must write as a new actor since they had their last write.
+ * Drops slots from this node. The node must have switched to a new actor since the last write to
+ * these slots.
  */
 export function dropSlots(
   { dead, engine, expiring, watermarks }: ReplicationContext,
@@ -264,8 +276,8 @@ export function dropSlots(
 ): void {
   for (const slot of slots) {
     rounds.leave({ keyspace, slot });
-    // An empty copy loses nothing. Its watermark may be all that is left of a delete that it has
-    // confirmed, and it is not rebuilt.
+    // Dropping an empty copy loses nothing, and the copy is not rebuilt. Keep its watermark, which
+    // may be the only trace of a delete that this node acknowledged.
     const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY);
     if (how === 'giveUp' || !isEmpty) watermarks.lower({ keyspace, slot });
     dead.clear({ keyspace, slot });
@@ -299,15 +311,21 @@ interface SlotCopy {
   readonly member: MemberIndex;
   /** XOR of the digests of all listed keys. */
   readonly digest: Digest;
-  /** By key; the bytes of the key as a latin1 string. */
+  /** Maps each key, as a latin1 string, to its version. */
   readonly versions: ReadonlyMap<string, ObjectVersion>;
-  /** Whether the node is rebuilding the slot, and so may lack writes that it once confirmed. */
+  /**
+   * Whether the node is rebuilding the slot, and so may be missing writes that it once
+   * acknowledged.
+   */
   readonly isRebuilding: boolean;
 }
 
 const PAGE_KEYS = 1_000;
 
-/** Undefined if the member did not list the whole slot. */
+/**
+ * Fetches a member's listing of a slot. Returns undefined if the member did not list the whole
+ * slot.
+ */
 async function slotCopyAt(
   { digestSeed, peers, requestMs }: ReplicationContext,
   member: MemberIndex,
@@ -346,8 +364,8 @@ function textOf(key: Buffer): string {
 }
 
 /**
- * Sends the readable entries of a slot to the owners of `copies` if none of them has them. Returns
- * whether all owners have stored them.
+ * Sends each readable entry of a slot that none of `copies` contains to the owners of these copies.
+ * Returns whether all owners have stored the entries.
  */
 async function bringReadable(
   { engine, peers, requestMs }: ReplicationContext,

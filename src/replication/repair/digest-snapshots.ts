@@ -1,10 +1,10 @@
-// This node's part in a comparison of slots that clients keep writing to (snapshot-comparison.ts).
-// A snapshot consists of the digests of some slots at one moment. While it is open, the node
-// records which keys of these slots change, and how their digests change. So it can tell what each
-// key contributed to the snapshot, without keeping old copies.
+// This node's side of a comparison of slots that clients keep writing to (snapshot-comparison.ts).
+// A snapshot holds the digests of some slots at one moment. While a snapshot is open, the node
+// records which keys of these slots change, and how their digests change. The node can therefore
+// compute what each key contributed to the snapshot, without keeping old copies.
 //
-// The record is bounded, and nothing relies on its completeness: if it lacks a change, the digests
-// fail to match, and the slot is compared in another way.
+// The change record is bounded, and correctness does not depend on its completeness: if a change is
+// missing, the digests fail to match, and the slot is compared by another method.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { fanOut } from '../../base/fan-out.ts';
@@ -25,7 +25,7 @@ import type {
 import type { ChangeView } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
-/** A key that has changed since the snapshot, with the XOR of its old and its present digest. */
+/** A key that has changed since the snapshot, with the XOR of its old and its current digest. */
 interface ChangedKey extends SlotKey {
   high: number;
   low: number;
@@ -34,22 +34,22 @@ interface ChangedKey extends SlotKey {
 interface Snapshot {
   readonly keyspace: KeyspaceNumber;
   slots: ReadonlySet<Slot>;
-  /** By the bytes of the key, as a latin1 string. */
+  /** Changed keys, indexed by the key's bytes as a latin1 string. */
   readonly changes: Map<string, ChangedKey>;
   bytes: number;
   readonly timer: Timer;
 }
 
-/** Limits a record to about 4,000 short keys: more than are in flight at a time. */
+/** Limits a change record to about 4,000 short keys, which is more than are in flight at a time. */
 const RECORD_BYTES_MAX = 512 * 1024;
 const ENTRY_BYTES = 112;
 const READS_AT_ONCE = 16;
 
 export class DigestSnapshots {
   readonly #context: ReplicationContext;
-  /** By token. */
+  /** Maps a token to its open snapshot. */
   readonly #snapshots = new Map<number, Snapshot>();
-  /** See noteWidened(); the oldest key first. */
+  /** The keys recorded by noteWidened(), oldest first. */
   readonly #widened = new Map<string, KeyAt>();
   #widenedBytes = 0;
 
@@ -70,9 +70,10 @@ export class DigestSnapshots {
   }
 
   /**
-   * Records a copy that arrived while its key was absent, and got a larger context from the purge
-   * watermark than it has on its sender. That happens to writes that are in flight while a round
-   * ends. Such keys are listed as changed, so that nobody has to scan their slots to find them.
+   * Records a copy that arrived while its key was absent, so that the purge watermark gave it a
+   * larger context than it has on the sender. This happens to writes that are in flight when a
+   * purge round ends. Such keys are listed as changed, so that their slots need not be scanned to
+   * find them.
    */
   noteWidened({ keyspace, slot, key }: KeyAt): void {
     const name = `${keyspace}:${key.toString('latin1')}`;
@@ -147,7 +148,7 @@ export class DigestSnapshots {
     const digests = Buffer.alloc(2 * DIGEST_BYTES * keys.length);
     await fanOut([...keys.entries()], READS_AT_ONCE, async ([index, { slot, key }]) => {
       const at = { keyspace, slot, key };
-      // The change is read in the same tick as the copy.
+      // Read the recorded change in the same event-loop tick as the stored value.
       const { high = 0, low = 0 } = changes.get(key.toString('latin1')) ?? {};
       const stored = await engine.get(at);
       const context = stored ? readVersion(new ByteReader(stored.value)).context : EMPTY_VECTOR;
@@ -162,7 +163,10 @@ export class DigestSnapshots {
   }
 }
 
-/** A buffer from the shared pool would keep the whole pool in memory. */
+/**
+ * Copies the key into an unpooled buffer, because a pooled buffer would keep the whole pool in
+ * memory.
+ */
 function ownCopyOf(key: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(key.length);
   key.copy(copy);

@@ -12,7 +12,7 @@ import { Side } from './test-sides.ts';
 const KEYSPACE = DEFAULT_KEYSPACE;
 const NOTHING = { kind: 'watermarks', rebuilding: [], watermarks: [], whole: [] } as const;
 
-test('slots are taken over anew when a member is back, though another one is away', async () => {
+test('handover restarts when a member returns, even if another member is down', async () => {
   const world = new SimWorld(1);
   const host = world.node('n1').boot();
   const side = new Side(0, await world.settle(openEngine(host, OWNER)), host.clock);

@@ -1,16 +1,18 @@
-// Hands slots that move over to their next primaries. A slot may be read from them only when each
-// of them has what each old primary had: an acknowledged write may be on any W of those.
+// Hands migrating slots over to their new primaries. Reads may switch to the new primaries only
+// when each of them has the data of every old primary, because an acknowledged write may be on any
+// W of the old primaries.
 //
-// A primary has taken a slot over from an old one when a comparison with it found nothing that is
-// missing here. The comparison must begin after all nodes write to both sides; a write of a node
-// that does not yet could reach the old primary behind it. The purge watermark of the old primary
-// is read before the comparison and kept afterwards. It says "what I cover I have, or it is
-// obsolete", so only who is level with its node may have it. Without it, a late copy would bring
-// back a key that was deleted before the move.
+// A new primary has taken over a slot from an old primary once a comparison between them finds
+// nothing missing on the new primary. The comparison must start after all nodes write to both
+// sides; otherwise a write could reach only the old primary after the comparison has passed its
+// key. The old primary's purge watermark is read before the comparison and adopted afterwards. A
+// watermark asserts that every write it covers is either stored locally or obsolete, so only a node
+// that is in sync with the old primary may adopt it. Without the watermark, a late copy would
+// resurrect a key that was deleted before the migration.
 //
-// A primary that lost its disk hands nothing over before it has been rebuilt.
+// A primary that lost its disk hands nothing over until it has been rebuilt.
 //
-// What is known here is lost with the process; the comparisons are then made once more.
+// Handover progress is kept only in memory, so the comparisons are repeated after a restart.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
@@ -22,17 +24,17 @@ import type { Watermarks } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ComparedSlots } from './shared-slots.ts';
 
-/** The slots of one keyspace that this node is to take over by a topology. */
+/** The slots of one keyspace that a topology requires this node to take over. */
 interface Due {
   readonly filling: SlotSet;
   readonly switching: SlotSet;
-  /** Those that are still to be handed over, by old primary. */
+  /** Maps each old primary to the slots that it still has to hand over. */
   readonly owed: Map<MemberIndex, SlotSet>;
 }
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Who has to take a slot over, and from whom: each taker from all givers. */
+/** The two sides of a slot's handover: each receiver must take the slot over from every source. */
 interface Sides {
   readonly takers: readonly MemberIndex[];
   readonly givers: readonly MemberIndex[];
@@ -41,10 +43,10 @@ interface Sides {
 const NO_SIDES: Sides = { takers: [], givers: [] };
 
 /**
- * A slot is handed over twice: while it is filling, so that the next primaries can answer reads;
- * and once more when they do. By then no node writes to the old side alone, so this brings the last
- * that only an old primary had: a write without an outcome, which a reader may have seen. Nobody
- * has to take over a slot that has the same primaries before and after the move.
+ * A slot is handed over twice: while it is filling, so that the new primaries can serve reads, and
+ * again once they do. By then no node writes to the old side alone, so the second handover
+ * transfers the last data that only an old primary had: indeterminate writes, which a reader may
+ * have seen. A slot with the same primaries before and after the migration needs no handover.
  */
 function sidesOf(
   view: Pick<ClusterView, 'primaries' | 'otherSide' | 'isFilling'>,
@@ -62,7 +64,10 @@ function sidesOf(
     : { takers: reading, givers: others };
 }
 
-/** The slots that the member has to take over, from `giver` or from anybody. */
+/**
+ * Returns the slots that the member has to take over from `source`, or from any member if `source`
+ * is omitted.
+ */
 export function slotsTakenBy(
   view: ClusterView,
   keyspace: KeyspaceNumber,
@@ -78,9 +83,9 @@ export function slotsTakenBy(
 export class HandOver {
   readonly #context: ReplicationContext;
   readonly #expected = new Map<KeyspaceNumber, Due>();
-  /** Comparisons that begin before this monotonic time do not count. */
+  /** Comparisons that start before this monotonic time do not count toward the handover. */
   #countsFromMs = Number.POSITIVE_INFINITY;
-  /** Names who had left for good, and who was away, when the topology last changed. */
+  /** Encodes which members had left permanently and which were down at the last topology change. */
   #absent = '';
 
   constructor(context: ReplicationContext) {
@@ -89,9 +94,10 @@ export class HandOver {
   }
 
   /**
-   * Call this when the topology has changed. If a member was declared lost, all begins anew: until
-   * a moment ago, some nodes still counted its answers for writes that reached no other node. The
-   * same when a member is back for which nobody waited: it may have written to the old side alone.
+   * Call this when the topology has changed. The handover restarts if a member was declared lost,
+   * because until just now some nodes still counted its acknowledgements for writes that reached no
+   * other node. It also restarts when a member returns that the migration did not wait for, because
+   * that member may have written to the old side alone.
    */
   follow(): void {
     const { keyspaces, view } = this.#context;
@@ -103,7 +109,8 @@ export class HandOver {
     }
     if (absent !== this.#absent) this.#expected.clear();
     this.#absent = absent;
-    // Most keyspaces have the same holders, and all requests wait while this is found out.
+    // Share the result between keyspaces with the same replicas (most of them), because this
+    // computation blocks all requests.
     const twins: Due[] = [];
     for (const { number } of keyspaces) {
       const due = (twins[view.twinOf(number)] ??= this.#dueIn(number));
@@ -122,12 +129,12 @@ export class HandOver {
     return { filling, switching: slots.without(filling), owed };
   }
 
-  /** Call this when all nodes that hold slots have taken the topology. */
+  /** Call this when all nodes that hold slots have adopted the topology. */
   settle(): void {
     this.#countsFromMs = Math.min(this.#countsFromMs, this.#context.clock.monotonicMs());
   }
 
-  /** Whether a comparison with any member would bring a slot nearer to its next primaries. */
+  /** Whether a comparison with any live member would advance a handover. */
   get isWaiting(): boolean {
     const { view } = this.#context;
     for (let member = 0; member < view.memberCount; member++) {
@@ -136,7 +143,7 @@ export class HandOver {
     return false;
   }
 
-  /** Whether a comparison with the member would bring a slot nearer to its next primaries. */
+  /** Whether a comparison with the member would advance a handover. */
   needsMember(member: MemberIndex): boolean {
     if (this.#countsFromMs > this.#context.clock.monotonicMs()) return false;
     return this.#context.keyspaces.some((keyspace) => this.needsMemberIn(keyspace, member));
@@ -147,8 +154,9 @@ export class HandOver {
   }
 
   /**
-   * The slots that were handed over by all old primaries, one bit each; empty if none is due. The
-   * answers of this node must count for them: otherwise the slot would lack a replica for reads.
+   * Returns a bitmap of the slots that all old primaries have handed over, or an empty buffer if no
+   * handover is due. Slots that are being rebuilt are excluded, because this node's responses do
+   * not count for them, which would leave reads one replica short.
    */
   handedOver(): Buffer {
     const { rebuild, view } = this.#context;
@@ -163,8 +171,8 @@ export class HandOver {
   }
 
   /**
-   * Call this before a comparison. Undefined if it would hand nothing over, or if the member does
-   * not tell its watermarks.
+   * Call this before a comparison. Returns the member's watermarks, or undefined if the comparison
+   * would hand nothing over or the member does not return them.
    */
   async begin({ keyspace, member }: ComparedSlots): Promise<Watermarks | undefined> {
     const { clock, peers, requestMs } = this.#context;
@@ -181,9 +189,9 @@ export class HandOver {
   }
 
   /**
-   * Call this after the comparison, with the slots in which this node may still lack something.
-   * Resolves when all that was taken over is durable: the others will read it from here. Rejects as
-   * Engine.write.
+   * Call this after the comparison, with the slots in which this node may still be missing data.
+   * Resolves when all received data is durable, because other nodes will read it from this node.
+   * Rejects under the same conditions as Engine.write.
    */
   async end(
     { keyspace, member, fromSlot, toSlot }: ComparedSlots,
@@ -201,12 +209,14 @@ export class HandOver {
       return level.has(slot) && !descends(known, watermark);
     });
     const raising = [own.raise(keyspace.number, higher, replica.time)];
-    // What a flush has covered is obsolete everywhere, whoever lacks it.
+    // Writes covered by a flush are obsolete on every node, whether or not the node has received
+    // them.
     if (!descends(own.wholeOf(keyspace.number), whole)) {
       raising.push(own.raiseKeyspace(keyspace.number, whole, replica.time));
     }
     await Promise.all([...raising, engine.whenDurable(engine.lastSequence())]);
-    // Meanwhile the plan may have been cancelled, and the slots expected once more.
+    // Meanwhile the migration plan may have been cancelled and the slots scheduled for handover
+    // again.
     if (view.epoch !== epoch) return;
     const left = this.#owedBy(member, keyspace.number) as SlotSet;
     this.#expected.get(keyspace.number)?.owed.set(member, left.without(level));
@@ -217,7 +227,7 @@ export class HandOver {
   }
 }
 
-/** What was handed over stays so while a slot is at the same stage. */
+/** Preserves handover progress for the slots that are still in the same migration stage. */
 function stillDue(due: Due, before: Due | undefined): Due {
   const owed = new Map(due.owed);
   if (before === undefined) return { ...due, owed };

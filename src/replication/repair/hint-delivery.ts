@@ -1,9 +1,10 @@
-// Delivers hinted copies to the nodes for which they are stored, once these are back. Each pass
-// goes over all hints and sends the current copy of each key, until no hint is left. A copy that is
-// delivered twice does no harm, because it is merged. A key that is written during its delivery is
-// delivered again.
+// Delivers hinted copies to their target nodes once those nodes are back. Each pass iterates over
+// all hints and sends the current copy of each key, until no hint is left. Delivering a copy twice
+// is harmless, because copies are merged. A key that is written during its delivery is delivered
+// again.
 //
-// The target may have left, or its slot may have moved. Then all present holders get the copy.
+// If the target has left the cluster or the slot has migrated, all current replicas receive the
+// copy.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
@@ -18,22 +19,25 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { Hint } from '../replica/hint-store.ts';
 import { PacedWindow } from './paced-window.ts';
 
-/** Time between two checks whether a target is back. */
+/** Interval between checks for targets that have come back. */
 const IDLE_MS = 500;
-/** The same if all remaining hints are too large for targets that run an earlier release. */
+/**
+ * The check interval when all remaining hints are too large for targets that run an earlier
+ * release.
+ */
 const TOO_LARGE_MS = 10_000;
-/** An answer that takes longer slows the delivery down. */
+/** A response that takes longer than this threshold slows the delivery down. */
 const SLOW_MS = 50;
 
 export class HintDelivery {
   readonly #context: ReplicationContext;
   readonly #batches: StoreBatches;
   readonly #window = new PacedWindow();
-  /** Targets that failed to answer in this pass. The next pass tries them again. */
+  /** Targets that failed to respond in this pass. The next pass tries them again. */
   readonly #unwell = new Set<MemberIndex>();
   #timer: Timer | undefined;
   #tooLarge = 0;
-  /** Of the last complete pass. */
+  /** Number of hints that were too large for their targets in the last complete pass. */
   #undeliverable = 0;
   #isClosed = false;
 
@@ -42,7 +46,9 @@ export class HintDelivery {
     this.#batches = new StoreBatches(context);
   }
 
-  /** How many hints are left, without those that their targets can only take after an update. */
+  /**
+   * Number of remaining hints, excluding hints that their targets can accept only after an upgrade.
+   */
   get deliverable(): number {
     let count = -this.#undeliverable;
     for (const hints of this.#context.hints.pending.values()) count += hints.count;
@@ -66,7 +72,7 @@ export class HintDelivery {
       if (hints.mayLoadMore) await hints.load();
       if (!admission.isBusy && this.#isAnybodyBack()) await this.#pass();
     } catch (error) {
-      // Requests of clients report a failing disk as well. The next pass tries again.
+      // Client requests report a failing disk as well. The next pass tries again.
       log.warn('hints not delivered', { why: messageOf(error) });
     }
     if (!this.#isClosed) this.start();
@@ -111,7 +117,10 @@ export class HintDelivery {
     return this.#context.view.isAlive(member) && !this.#unwell.has(member);
   }
 
-  /** The target, or the other holders of the slot if the target is none. */
+  /**
+   * Returns the hint's target, or the other replicas of the slot if the target is not a replica of
+   * it.
+   */
   #recipients({ at, target }: Hint): readonly MemberIndex[] {
     const { view } = this.#context;
     const holders = view.holders(view.keyspace(at.keyspace, at.slot), at.slot);
@@ -120,7 +129,7 @@ export class HintDelivery {
     return holders.filter((holder) => holder !== view.self);
   }
 
-  /** Never rejects. */
+  /** Delivers one hinted copy. Never rejects. */
   async #deliver(hint: Hint, members: readonly MemberIndex[]): Promise<void> {
     const { clock, replica, view, log } = this.#context;
     const { at } = hint;
@@ -143,10 +152,10 @@ export class HintDelivery {
           else this.#unwell.add(member);
           return;
         }
-        // The answer to a batch names only what the member knows beyond the copy.
+        // The response to a batch lists only what the member knows beyond the copy that was sent.
         contexts.push(mergeVectors(sent, answer.context));
       }
-      // This node alone holds the slot.
+      // This node is the only replica of the slot.
       if (members.length === 0) contexts.push(sent);
       await replica.delivered(hint, contexts, this.#others(keyspace, hint));
     } catch (error) {
@@ -155,7 +164,7 @@ export class HintDelivery {
     }
   }
 
-  /** The copies of one tick travel in one message. */
+  /** Sends a copy. All copies sent in one event-loop tick share one message. */
   #send({ at }: Hint, member: MemberIndex, object: Buffer): Promise<Answer> {
     const request = { ...at, kind: 'store-copy', object } as const;
     const budgetMs = this.#context.requestMs;
@@ -165,8 +174,8 @@ export class HintDelivery {
   }
 
   /**
-   * Node numbers of the other holders if this node is only a fallback; undefined if it is a holder,
-   * which keeps its copy.
+   * Returns the node numbers of the other replicas if this node is only a fallback. Returns
+   * undefined if this node is a replica, and so keeps its copy.
    */
   #others(keyspace: Keyspace, { at, target }: Hint): readonly number[] | undefined {
     const { view } = this.#context;

@@ -20,7 +20,7 @@ function digest({ key, version }: KeyVersion) {
   return digestOf(7, { ...AT, key }, version.context);
 }
 
-/** A key whose version covers `counter` writes. With 0 the copy does not have the key. */
+/** Returns a key whose version covers `counter` writes, or no key if `counter` is 0. */
 function known(n: number, counter: number): DigestedKey[] {
   if (counter === 0) return [];
   const key = Buffer.from(`key-${n}`);
@@ -35,7 +35,7 @@ function compared(ours: readonly DigestedKey[], theirs: readonly DigestedKey[], 
   return differencesIn({ ours, answer, digestOf: digest, absent: EMPTY_OBJECT });
 }
 
-test('all differences are found, and which side lacks the write', () => {
+test('all differences are found, including which side is missing the write', () => {
   const copies = fc.array(fc.tuple(fc.nat(2), fc.nat(2)), { maxLength: 80 });
   const check = fc.property(copies, fc.nat(2 ** 32 - 1), (copies, salt) => {
     const ours = copies.flatMap(([one], n) => known(n, one));
@@ -51,7 +51,7 @@ test('all differences are found, and which side lacks the write', () => {
   fc.assert(check);
 });
 
-test('a collision of fingerprints is noticed, and resolved with another salt', () => {
+test('a fingerprint collision is detected, and resolved with another salt', () => {
   const byPrint = new Map<string, DigestedKey>();
   let pair: [DigestedKey, DigestedKey] | undefined;
   for (let n = 0; pair === undefined; n++) {

@@ -5,8 +5,8 @@
 //
 // Two keys may have the same fingerprint by chance, which hides a difference: with 64 keys, one
 // difference in 2^18. Fingerprints are therefore mixed with a salt that changes with each message,
-// and the answer contains the XOR of all 64-bit digests of the responder, from which the requester
-// can tell whether it has learned of every difference.
+// and the response contains the XOR of all the responder's 64-bit digests, from which the requester
+// can detect whether it has found every difference.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
@@ -39,14 +39,14 @@ export interface DigestedKey extends KeyVersion {
   readonly digest: Digest;
 }
 
-/** A key of which at least one side lacks a write. */
+/** A key for which at least one side is missing a write. */
 export interface KeyDifference {
   readonly key: Buffer;
   readonly weLack: boolean;
   readonly theyLack: boolean;
 }
 
-/** The fingerprints of the keys, in their order, three bytes each. */
+/** Returns the fingerprints of the keys, in order, three bytes each. */
 export function fingerprintsOf(keys: readonly DigestedKey[], salt: number): Buffer {
   const fingerprints = Buffer.allocUnsafe(keys.length * FINGERPRINT_BYTES);
   for (const [i, { digest }] of keys.entries()) {
@@ -55,7 +55,7 @@ export function fingerprintsOf(keys: readonly DigestedKey[], salt: number): Buff
   return fingerprints;
 }
 
-/** The responder's part: compares the requester's fingerprints with its own keys. */
+/** Responder side: compares the requester's fingerprints with the local keys. */
 export function answerToFingerprints(
   fingerprints: Buffer,
   salt: number,
@@ -81,11 +81,11 @@ export function answerToFingerprints(
 }
 
 export interface Answered {
-  /** All keys of this node in the hash range of the answer, as they were sent. */
+  /** All local keys in the hash range of the response, in the order in which they were sent. */
   readonly ours: readonly DigestedKey[];
   readonly answer: Omit<AnsweredPart, 'toHash'>;
   readonly digestOf: (key: KeyVersion) => Digest;
-  /** What a missing key means here: an object that may already cover purged writes. */
+  /** The version that represents a missing key on this node. It may already cover purged writes. */
   readonly absent: ObjectVersion;
 }
 
@@ -95,7 +95,7 @@ export interface Differences {
   readonly areAll: boolean;
 }
 
-/** The requester's part: derives the differences from an answer. */
+/** Requester side: derives the differences from a response. */
 export function differencesIn({ ours, answer, digestOf, absent }: Answered): Differences {
   const pairs = new Map<string, { mine?: DigestedKey | undefined; theirs?: KeyVersion }>();
   for (const place of answer.places) {
@@ -144,7 +144,7 @@ function nameOf({ key }: KeyVersion): string {
 
 const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 
-/** One digest for each bucket: 32 × u64. Rejects if Engine.scan does. */
+/** Returns one digest per bucket: 32 × u64. Rejects if Engine.scan rejects. */
 export async function bucketDigests(
   engine: Engine,
   seed: number,
@@ -167,18 +167,24 @@ export async function bucketDigests(
   return bytes;
 }
 
-// The keys of this node in a hash range, and the answer to a request that compares keys.
+// The local keys in a hash range, and the response to a key comparison request.
 
 export interface SlotKeys {
-  /** In the order of listings: by hash. */
+  /** The keys in listing order, which is by hash. */
   readonly keys: readonly DigestedKey[];
   /** The keys are complete up to this hash, inclusive. */
   readonly toHash: number;
 }
 
-/** Most keys in one message: 12 KiB of fingerprints, or some hundred KiB of keys and versions. */
+/**
+ * Maximum number of keys in one message: 12 KiB of fingerprints, or a few hundred KiB of keys and
+ * versions.
+ */
 export const KEYS_MAX = 4_096;
-/** An answer with this many bytes of keys ends, so that one more part of any size still fits. */
+/**
+ * No more parts are added to a response once it has this many key bytes, so that the last part fits
+ * whatever its size.
+ */
 const KEY_BYTES_MAX = 1024 * 1024;
 
 /** Reads at most KEYS_MAX keys of the range. Rejects if Engine.scan does. */
@@ -201,8 +207,8 @@ export async function slotKeys(
 }
 
 /**
- * Answers at least the first part, and further ones while there is room. Rejects if Engine.scan
- * fails for the first part.
+ * Responds to at least the first part of the request, and to further parts while the response has
+ * room. Rejects if Engine.scan fails for the first part.
  */
 export async function answerToKeys(
   context: ReplicationContext,
@@ -223,8 +229,8 @@ export async function answerToKeys(
 }
 
 /**
- * Undefined if the keys cannot be read and `mayFail` is set. The answer then ends before this part,
- * and the requester learns of the failure when it asks for this part first.
+ * Returns undefined if the keys cannot be read and `mayFail` is set. The response then ends before
+ * this part, and the requester sees the failure when this part comes first in its next request.
  */
 async function readable(keys: Promise<SlotKeys>, mayFail: boolean): Promise<SlotKeys | undefined> {
   try {

@@ -6,11 +6,11 @@
 export interface WindowSizes {
   readonly atStart: number;
   readonly max: number;
-  /** 1 by default. */
+  /** Minimum window size. Defaults to 1. */
   readonly min?: number;
 }
 
-/** For tasks that concern one key. */
+/** Default window sizes, for tasks that handle one key each. */
 const SIZES: WindowSizes = { atStart: 4, max: 64 };
 
 export class PacedWindow {
@@ -19,7 +19,7 @@ export class PacedWindow {
   #size: number;
   #inFlight = 0;
   #isClosed = false;
-  /** Wake up the callers of begin() and drained() when a task has ended. */
+  /** Callbacks that wake the callers of begin() and drained() when a task finishes. */
   readonly #waiting: (() => void)[] = [];
 
   constructor({ atStart, max, min = 1 } = SIZES) {
@@ -28,7 +28,7 @@ export class PacedWindow {
     this.#max = max;
   }
 
-  /** Whether tasks are dropped, and drained() does not wait for them. */
+  /** Whether the window is closed: new tasks are dropped, and drained() does not wait. */
   get isClosed(): boolean {
     return this.#isClosed;
   }

@@ -1,8 +1,9 @@
-// Drops the slots that this node has given up, after they have moved to others. Their copies must
-// not stay: if the node gets the slot back later, they would be taken for current.
+// Drops the slots that this node has given up after they have migrated to other nodes. The local
+// copies must be removed, because they would be mistaken for current data if the node got the slot
+// back later.
 //
-// Before it forgets a slot, the node continues as a new actor, because the slot contains writes of
-// the present one (own-actor.ts). Copies that are kept for an absent node stay until their hints
+// Before it drops a slot, the node switches to a new actor, because the slot contains writes of the
+// current actor (own-actor.ts). Copies that are kept for an unreachable node stay until their hints
 // are delivered.
 
 import type { Slot } from '../../base/ids.ts';
@@ -13,8 +14,8 @@ import type { RoundMember } from '../tombstone-gc/round-member.ts';
 import { dropSlots } from './corruption-repair.ts';
 
 /**
- * Call this when all nodes that hold slots have taken the topology. Returns whether nothing is left
- * to be dropped. Rejects as Engine.write.
+ * Call this function once all nodes that hold slots have adopted the topology. Returns whether
+ * nothing is left to drop. Rejects with the errors of Engine.write.
  */
 export async function dropGivenUp(
   context: ReplicationContext,
@@ -32,7 +33,7 @@ export async function dropGivenUp(
   return isDone;
 }
 
-/** Slots that are dropped in one turn of the event loop: a few milliseconds, at most. */
+/** Number of slots dropped in one event-loop tick, which takes at most a few milliseconds. */
 const SLOTS_TOGETHER = 128;
 
 /** Returns the number of dropped slots. */
@@ -50,7 +51,7 @@ async function dropIn(
     for (const slot of given) if (!(await hints.isAny(slot))) free.push(slot);
     let dropped = 0;
     for (let from = 0; from < free.length; from += SLOTS_TOGETHER) {
-      // Meanwhile copies may have come with hints, and the node may have got slots back.
+      // In the meantime, hinted copies may have arrived, and the node may have regained slots.
       const written = replica.slotsWritten(record);
       const slots = free.slice(from, from + SLOTS_TOGETHER).filter((slot) => {
         return !written.has(slot) && !view.holders(keyspace, slot).includes(view.self);
@@ -65,7 +66,10 @@ async function dropIn(
   }
 }
 
-/** Also those without a key that still have a purge watermark. */
+/**
+ * Returns the given-up slots that still have data, or that have no keys but still have a purge
+ * watermark.
+ */
 function givenUpIn({ engine, view, watermarks }: ReplicationContext, keyspace: Keyspace): Slot[] {
   const others = SlotSet.ALL.without(view.heldBy(keyspace, view.self));
   const slots = watermarks.ownIn(keyspace.number, others).map(({ slot }) => slot);

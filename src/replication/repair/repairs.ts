@@ -1,6 +1,6 @@
-// Repairs that an operator started ("kvorum repair"): each compares some slots with all other
-// replicas at once and reports its progress. It uses the same comparison as the periodic
-// anti-entropy, so the two may safely overlap.
+// Runs the repairs that an operator starts with "kvorum repair". Each repair immediately compares a
+// range of slots with all other replicas and reports its progress. Repairs use the same comparison
+// as periodic anti-entropy, so the two may safely overlap.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -12,7 +12,7 @@ import type { Compared, Comparison } from './comparison.ts';
 export interface RepairOrder {
   readonly keyspaces: readonly Keyspace[];
   readonly fromSlot: Slot;
-  /** Inclusive. */
+  /** Last slot of the range (inclusive). */
   readonly toSlot: Slot;
 }
 
@@ -21,7 +21,7 @@ export interface Repair {
   readonly isRunning: boolean;
   readonly fromSlot: Slot;
   readonly toSlot: Slot;
-  /** A slot is counted once for each other replica. */
+  /** Total number of slots to compare. A slot is counted once for each other replica. */
   readonly slotsTotal: number;
   readonly slotsDone: number;
   /**
@@ -31,9 +31,9 @@ export interface Repair {
   readonly bytes: number;
   /** Duration so far, or in total if the repair has ended. */
   readonly tookMs: number;
-  /** Estimated time to the end at the present rate; undefined if there is no estimate yet. */
+  /** Estimated remaining time at the current rate, or undefined if there is no estimate yet. */
   readonly leftMs: number | undefined;
-  /** Members that could not be compared, or only in part. */
+  /** Members that could not be compared, or only partially. */
   readonly missed: readonly MemberIndex[];
 }
 
@@ -47,9 +47,12 @@ interface Progress extends Omit<Repair, 'tookMs' | 'leftMs' | 'isRunning'> {
   endedMs: number | undefined;
 }
 
-/** Concurrent repairs share one window of work in flight, so more of them would not be faster. */
+/**
+ * Maximum number of concurrent repairs. They share one window of work in flight, so more would not
+ * be faster.
+ */
 const RUNNING_MAX = 4;
-/** Ended repairs beyond this number are forgotten, the oldest first. */
+/** Maximum number of repairs remembered. The oldest finished repairs are discarded first. */
 const KEPT_MAX = 32;
 
 export class Repairs {
@@ -63,7 +66,7 @@ export class Repairs {
     this.#comparison = comparison;
   }
 
-  /** Throws OVERLOADED if too many repairs are running. */
+  /** Starts a repair. Throws OVERLOADED if too many repairs are running. */
   begin(order: RepairOrder): Repair {
     const running = [...this.#all.values()].filter(({ endedMs }) => endedMs === undefined);
     if (running.length >= RUNNING_MAX) throw tooMany(running.length);
@@ -72,7 +75,7 @@ export class Repairs {
     return this.#told(progress);
   }
 
-  /** Undefined if there was no repair with this id, or if it has been forgotten. */
+  /** Returns the repair with this id, or undefined if it never existed or has been discarded. */
   find(id: number): Repair | undefined {
     const progress = this.#all.get(id);
     return progress === undefined ? undefined : this.#told(progress);
@@ -95,7 +98,7 @@ export class Repairs {
     return progress;
   }
 
-  /** Never rejects. */
+  /** Runs all comparisons of a repair. Never rejects. */
   async #run(order: RepairOrder, progress: Progress): Promise<void> {
     const { clock, log } = this.#context;
     for (const compared of this.#tasks(order)) {
@@ -126,7 +129,10 @@ export class Repairs {
     }
   }
 
-  /** One comparison for each member and keyspace that shares slots of the range. */
+  /**
+   * Yields one comparison for each member and keyspace that shares slots of the range with this
+   * node.
+   */
   *#tasks({ keyspaces, fromSlot, toSlot }: RepairOrder): Generator<Compared> {
     const { view } = this.#context;
     for (let member = 0; member < view.memberCount; member++) {

@@ -1,10 +1,11 @@
-// The slots that two nodes both replicate: a hash tree over them, and when they were last in sync.
+// Tracks the slots that two nodes both replicate: a hash tree over these slots, and the time at
+// which they were last in sync.
 //
-// The shape of the tree is described in hash-tree.ts. The leaves are the
-// digests of these slots; each node above is the XOR of its children. The engine updates the digest
-// of a slot, and a change counter, with every write. Inner nodes are recomputed only when they are
-// needed and a counter has moved. So a write costs one counter update, and a comparison costs as
-// much as has changed since the previous one.
+// The shape of the tree is described in hash-tree.ts. The leaves are the digests of the shared
+// slots, and each inner node is the XOR of its children. The engine updates the digest of a slot
+// and a change counter on every write. Inner nodes are recomputed only when they are needed and a
+// counter has changed. A write therefore costs one counter update, and the cost of a comparison is
+// proportional to the changes since the previous comparison.
 //
 // Sources: Merkle: "A Digital Signature Based on a Conventional Encryption Function" (CRYPTO '87);
 // DeCandia et al.: "Dynamo" (SOSP 2007), section 4.7.
@@ -34,11 +35,14 @@ const NO_WORDS = new Int32Array(2 * SLOT_COUNT);
 export class SharedSlots {
   readonly #keyspace: Keyspace;
   readonly slots: SlotSet;
-  /** The same, one byte for each node above the leaves. */
+  /** `slots` as a bitmap, with one byte for each parent of leaves. */
   readonly #bits: Buffer;
   /** Digests of all slots, two words each. The engine owns this array and keeps it up to date. */
   #slotWords: Int32Array = NO_WORDS;
-  /** Digests of the inner nodes: that of node n is at 2 n and 2 n + 1. The root has none. */
+  /**
+   * Digests of the inner nodes. The digest of node n is at indexes 2n and 2n + 1. The root has no
+   * digest.
+   */
   readonly #words = new Int32Array(2 * FIRST_LEAF);
   /** The engine's change counters at the time when `#words` was computed. */
   readonly #changes = new Float64Array(SLOT_COUNT / CHANGES_SLOTS);
@@ -70,7 +74,10 @@ export class SharedSlots {
     }
   }
 
-  /** Inner nodes are as of the latest refresh(); leaves may be newer. */
+  /**
+   * Returns the digests of a node's children, or of the node itself if it is a leaf. Inner nodes
+   * reflect the latest refresh(); leaves may be newer.
+   */
   digestsOf(node: TreeNode): NodeDigests {
     const digests = Buffer.allocUnsafe(digestCountOf(node) * DIGEST_BYTES);
     const first = isLeaf(node) ? node : firstChildOf(node);
@@ -82,7 +89,7 @@ export class SharedSlots {
     return { node, digests };
   }
 
-  /** Computes a node whose children are leaves. */
+  /** Computes the digest of a node whose children are leaves. */
   #sumSlots(node: TreeNode): void {
     const first = slotOfLeaf(firstChildOf(node));
     const words = this.#slotWords;
@@ -143,7 +150,7 @@ export interface ComparedSlots {
   readonly member: MemberIndex;
   readonly keyspace: Keyspace;
   readonly fromSlot: Slot;
-  /** Inclusive. */
+  /** Last slot of the range (inclusive). */
   readonly toSlot: Slot;
 }
 
@@ -159,16 +166,16 @@ export interface SyncedSlots {
 
 /** Sync times of the slots of one keyspace with one member, in ms since 1970; 0 for never. */
 interface Times {
-  /** Applies to every shared slot without an entry in `exceptions`. */
+  /** Sync time of every shared slot that has no entry in `exceptions`. */
   commonMs: number;
   readonly exceptions: Map<Slot, number>;
 }
 
 /**
- * For each slot of this node and each other primary: when the two copies were last known to be in
- * sync. Every write before that time is in both copies. The times are kept in memory and start anew
- * with the process. After a comparison of all slots nearly all times are equal, so they are stored
- * as one time and a few exceptions.
+ * Records, for each slot of this node and each other primary, when the two copies were last known
+ * to be in sync. Every write before that time is in both copies. The times are kept in memory and
+ * are lost on restart. After a comparison of all slots nearly all times are equal, so they are
+ * stored as one time and a few exceptions.
  */
 export class SyncTimes {
   readonly #view: ClusterView;
@@ -180,7 +187,10 @@ export class SyncTimes {
     this.#sharing = sharing;
   }
 
-  /** Call this when the topology has changed: the times do not hold for slots shared since. */
+  /**
+   * Clears all sync times. Call this after a topology change, because the times are not valid for
+   * newly shared slots.
+   */
   forget(): void {
     this.#times.clear();
   }
@@ -213,7 +223,10 @@ export class SyncTimes {
     return oldest === Number.POSITIVE_INFINITY ? 0 : oldest;
   }
 
-  /** The sync times of all slots that this node and at least one other replicate, as ranges. */
+  /**
+   * Returns the sync times, as ranges, of all slots that this node shares with at least one other
+   * node.
+   */
   slotsOf(keyspace: Keyspace): SyncedSlots[] {
     const runs: { fromSlot: Slot; toSlot: Slot; inSyncMs: number }[] = [];
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {

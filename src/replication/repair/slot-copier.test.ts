@@ -21,7 +21,7 @@ interface Written {
   readonly isTombstone?: boolean;
 }
 
-/** A node with an empty disk, which has to rebuild all slots, and one that has data. */
+/** Two nodes: one has an empty disk and must rebuild all slots, and the other has the data. */
 class Loss {
   readonly world: SimWorld;
   readonly one: Side;
@@ -74,11 +74,11 @@ class Loss {
   }
 }
 
-test('an empty node gets everything that the other has, in few messages', async () => {
+test("an empty node copies all of its peer's data in few messages", async () => {
   const loss = await Loss.open();
   const { one, two, world } = loss;
   for (let n = 0; n < 3_000; n++) await loss.put(two, `key-${n}`);
-  // More than one answer has room for, in a single slot.
+  // A single slot with more data than fits in one response.
   for (let n = 0; n < 3_000; n++) await loss.put(two, `{tag}-${n}`, { bytes: 500 });
   await loss.put(two, '', { bytes: 0 });
   await loss.put(two, 'deleted', { isTombstone: true });
@@ -91,7 +91,7 @@ test('an empty node gets everything that the other has, in few messages', async 
   deepEqual(copied, await loss.contents(two));
 });
 
-test('what the node has is merged, and the last half of keys is left to comparisons', async () => {
+test('local keys are merged, and slots that are half full are left to anti-entropy', async () => {
   const loss = await Loss.open();
   const { one, two } = loss;
   for (let n = 0; n < 100; n++) await loss.put(two, `{tag}-${n}`, { counter: 2 });
@@ -104,7 +104,7 @@ test('what the node has is merged, and the last half of keys is left to comparis
   equal(await loss.copy(), 2);
 });
 
-test('copying rests for clients, and less if the slots lack a copy meanwhile', async () => {
+test('copying pauses for client load, but less if the slots are under-replicated', async () => {
   const tookMs = async (hasClients: boolean, primaries: readonly number[]) => {
     const loss = await Loss.open();
     for (let n = 0; n < 10_000; n++) await loss.put(loss.two, `key-${n}`);
@@ -123,7 +123,7 @@ test('copying rests for clients, and less if the slots lack a copy meanwhile', a
   ok(alone < lost && 1.2 * lost < joining, `${[alone, lost, joining]} ms of virtual time`);
 });
 
-test('copying keeps to its rate, and rests while requests are refused', async () => {
+test('copying obeys its rate limit and pauses while requests are being rejected', async () => {
   const loss = await Loss.open();
   const { one, two, world } = loss;
   for (let n = 0; n < 2_000; n++) await loss.put(two, `key-${n}`, { bytes: 5_000 });

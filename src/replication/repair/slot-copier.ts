@@ -1,11 +1,11 @@
-// Copies whole slots from other nodes: for a node that lost its disk, and for one that gets slots
-// which others have had so far. A comparison asks for each key alone, which takes several times as
-// long. It follows in any case, and finds what was written meanwhile and what is missing still. So
-// nothing depends on whether a copy succeeded.
+// Bulk-copies whole slots from other nodes, for a node that has lost its disk or is taking over
+// slots. Anti-entropy fetches each key individually, which takes several times as long. An
+// anti-entropy comparison always follows the bulk copy and finds concurrent writes and anything
+// still missing, so correctness does not depend on the copy succeeding.
 //
-// While the nodes serve clients, this asks for little at a time and rests most of the time. It asks
-// for nothing while this node refuses requests of clients, and for at most so many bytes a second
-// as the operator allows.
+// While the cluster serves clients, the copier requests little data at a time and pauses most of
+// the time. It sends no requests while this node is rejecting client requests, and never exceeds
+// the bytes per second that the operator allows.
 
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -19,30 +19,35 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { PlainCopies } from '../replica/plain-copies.ts';
 import { PacedWindow } from './paced-window.ts';
 
-/** Size of an answer, apart from its last object. */
+/** Maximum size of a response, excluding its last object. */
 const ANSWER_BYTES = 1024 * 1024;
-/** Entries that are read from the engine at once, which takes a fraction of a millisecond. */
+/** Number of entries read from the engine at a time, which takes a fraction of a millisecond. */
 const SCAN_ENTRIES = 64;
-/** After this time other work gets its turn, in milliseconds. */
+/** The copier yields to the event loop after this many milliseconds. */
 const STEP_MS = 0.5;
 
-/** Answers in flight. Each keeps the node that reads it and the one that writes it busy. */
+/**
+ * Number of requests in flight. Each request keeps both the reading node and the writing node busy.
+ */
 const IN_FLIGHT = { atStart: 1, max: 2 };
-/** A slower answer is taken as a sign of load. */
+/** A response slower than this threshold is treated as a sign of load. */
 const SLOW_MS = 50;
 /**
- * While the cluster has clients, this rests so many times as long as it has written: less if the
- * slots lack a copy until it is done.
+ * While the cluster has clients, the copier pauses for this multiple of the time that it spent
+ * writing. The pause is shorter if the slots are under-replicated until the copy finishes.
  */
 const REST_FOR_CLIENTS = { usual: 3, urgent: 1 };
-/** Pause after a refusal, and while this node refuses requests of clients. */
+/** Length of the pause after a rejection, and while this node is rejecting client requests. */
 const REST_MS = 500;
-/** Refusals in a row after which the rest is left to the comparison. */
+/** Number of consecutive rejections after which the remaining keys are left to anti-entropy. */
 const REFUSALS_MAX = 20;
-/** Time limit of an answer, as a multiple of that of a request: it may have to read the disk. */
+/**
+ * Response timeout as a multiple of the request timeout, because the peer may have to read from
+ * disk.
+ */
 const PATIENCE = 3;
 
-/** About as many keys are asked for at once: some milliseconds of work for each side. */
+/** Approximate number of keys per request, which is a few milliseconds of work for each side. */
 const KEYS_TOGETHER = 1_024;
 
 /** Consecutive slots of one keyspace, to be copied from one node. */
@@ -50,7 +55,7 @@ interface Order {
   readonly keyspace: KeyspaceNumber;
   readonly member: MemberIndex;
   readonly fromSlot: Slot;
-  /** Inclusive. */
+  /** Last slot of the range (inclusive). */
   readonly toSlot: Slot;
   /** The slot of the last key that was copied. */
   lastSlot?: Slot;
@@ -62,7 +67,7 @@ export class SlotCopier {
   readonly #bytesPerSecond: number;
   readonly #copies: PlainCopies;
   readonly #window = new PacedWindow(IN_FLIGHT);
-  /** Monotonic time from which on the next answer may be asked for. */
+  /** Earliest monotonic time at which the next request may be sent. */
   #nextMs = 0;
   #isClosed = false;
 
@@ -77,7 +82,10 @@ export class SlotCopier {
     this.#window.close();
   }
 
-  /** Copies the slots that this node is rebuilding and has less than half of. Never rejects. */
+  /**
+   * Copies the slots that this node is rebuilding and of which it has less than half the keys.
+   * Never rejects.
+   */
   async run(): Promise<void> {
     const sources = this.#context.keyspaces.flatMap(({ number }) => {
       return [...this.#slotsBySource(number)].map(([member, slots]) => {
@@ -85,7 +93,8 @@ export class SlotCopier {
       });
     });
     const orders = await Promise.all(sources);
-    // In turns, so that all other nodes are asked and none of them is asked for everything at once.
+    // Go round-robin, so that all source nodes are used and no node gets all of its requests at
+    // once.
     const most = Math.max(0, ...orders.map((each) => each.length));
     for (let turn = 0; turn < most; turn++) {
       for (const each of orders) {
@@ -97,7 +106,7 @@ export class SlotCopier {
     await this.#window.drained();
   }
 
-  /** The slots that are being rebuilt, by the member from which they are to be copied. */
+  /** Maps each source member to the rebuilding slots that are to be copied from it. */
   #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, SlotSet> {
     const { peers, rebuild, view } = this.#context;
     const isAble = (member: MemberIndex) => {
@@ -114,7 +123,8 @@ export class SlotCopier {
         return view.primaries(view.keyspace(number, slot), slot).includes(member);
       });
     });
-    // Each takes an equal share if it can. Then anybody takes what is left.
+    // Each member first gets an equal share if possible. The remaining slots then go to any member
+    // that has them.
     for (const share of [Math.ceil(left.size / able.length), left.size]) {
       for (const [at, member] of able.entries()) {
         const slots = left.intersection(served[at] as SlotSet).first(share);
@@ -125,7 +135,10 @@ export class SlotCopier {
     return sources;
   }
 
-  /** What to ask the member for; nothing if this node has at least half as many keys. */
+  /**
+   * Returns the ranges to copy from the member, skipping ranges in which this node has at least
+   * half as many keys.
+   */
   async #ordersFor(
     keyspace: KeyspaceNumber,
     member: MemberIndex,
@@ -146,8 +159,8 @@ export class SlotCopier {
   }
 
   /**
-   * Whether all slots are still being rebuilt. A slot that this node has to give up meanwhile is
-   * dropped, and must stay empty afterwards.
+   * Whether all slots of the task are still being rebuilt. A slot that this node gives up in the
+   * meantime is dropped, and must stay empty afterwards.
    */
   #isWanted({ keyspace, member, fromSlot, toSlot }: Order): boolean {
     const { rebuild, view } = this.#context;
@@ -155,7 +168,7 @@ export class SlotCopier {
     return rebuild.slotsIn(keyspace).within({ fromSlot, toSlot }).size === toSlot + 1 - fromSlot;
   }
 
-  /** Never rejects. */
+  /** Copies one range of slots. Never rejects. */
   async #copy(order: Order): Promise<void> {
     const { clock, peers, requestMs, view } = this.#context;
     const { keyspace, member, fromSlot, toSlot } = order;
@@ -176,8 +189,8 @@ export class SlotCopier {
       if (answer.kind === 'copies' && kept === 'all') {
         refusals = 0;
         from = answer.next;
-        // The slower the disk is, the longer. This node was free while the other one read, and that
-        // one is free until the next request.
+        // The pause grows with the write time, and so with a slower disk. This node was idle while
+        // the source was reading, and the source is idle until the next request.
         const writtenMs = clock.monotonicMs() - heardMs;
         const rest = hasClients ? REST_FOR_CLIENTS[this.#isUrgent(order) ? 'urgent' : 'usual'] : 0;
         this.#delay(rest * writtenMs, answer.items.length);
@@ -188,14 +201,14 @@ export class SlotCopier {
     }
   }
 
-  /** Whether a primary of the slots is down, or is this node, which lacks them. */
+  /** Whether a primary of the slots is down, or is this node, which is missing their data. */
   #isUrgent({ keyspace, fromSlot }: Order): boolean {
     const { view } = this.#context;
     const primaries = view.primaries(view.keyspace(keyspace, fromSlot), fromSlot);
     return primaries.some((member) => member === view.self || !view.isAlive(member));
   }
 
-  /** Puts the next request off. */
+  /** Delays the next request. */
   #delay(ms: number, bytes: number): void {
     const nowMs = this.#context.clock.monotonicMs();
     const paidMs = Math.max(nowMs, this.#nextMs) + (1_000 * bytes) / this.#bytesPerSecond;
@@ -211,7 +224,10 @@ export class SlotCopier {
     }
   }
 
-  /** Merges the objects into the copies of this node. `later`: the engine is behind with work. */
+  /**
+   * Merges the received objects into the local replica. Returns `later` if the engine is
+   * overloaded.
+   */
   async #keep({ items }: CopiesReply, order: Order): Promise<'all' | 'later' | 'not'> {
     const { clock, engine } = this.#context;
     const reader = new ItemReader(order.keyspace, items);
@@ -226,7 +242,8 @@ export class SlotCopier {
         if (sequence > 0) last = sequence;
         else {
           const merging = this.#merge(reader);
-          // It is awaited in a later tick. Until then a refusal must not count as unhandled.
+          // The promise is awaited in a later tick. Until then a rejection must not count as
+          // unhandled.
           merging.catch(() => undefined);
           unusual.push(merging);
         }
@@ -238,17 +255,19 @@ export class SlotCopier {
         steppedMs = clock.monotonicMs();
       }
       await Promise.all(unusual);
-      // This also keeps the copier from being faster than the disk.
+      // Waiting for durability also keeps the copier from outrunning the disk.
       await engine.whenDurable(last);
     } catch (error) {
-      // Requests of clients meet the same failure of the disk, and report it.
+      // Client requests hit the same disk failure and report it.
       return hasCode(error, 'OVERLOADED') ? 'later' : 'not';
     }
     this.counters.keys += reader.index + 1;
     return 'all';
   }
 
-  /** Merges an object that is not plain, or of which another version is here. */
+  /**
+   * Merges an object that does not fit the fast path, or of which this node has another version.
+   */
   async #merge({ key, value }: ItemReader): Promise<void> {
     const { replica, view } = this.#context;
     const { keyspace, slot } = key;
@@ -269,7 +288,7 @@ function piecesOf(slots: SlotSet, slotsMax: number): SlotSpan[] {
   return pieces;
 }
 
-/** Answers `copy-slots`. Rejects as Engine.scan. */
+/** Handles a `copy-slots` request. Rejects with the errors of Engine.scan. */
 export async function copiesFor(
   { clock, engine, view }: ReplicationContext,
   { keyspace, from, toSlot }: CopyRequest,

@@ -1,10 +1,10 @@
-// Repairs some slots between this node and another member. Keys that differ are found by comparing
-// fingerprints; then each side that lacks a write receives the object and merges it. In a slot with
-// many keys, only the hash buckets that differ are examined. Merging never discards a write, so
-// both sides may repair at the same time, and clients may go on writing.
+// Repairs slots between this node and another member. Keys that differ are found by comparing
+// fingerprints; then each side that is missing a write receives the object and merges it. In a slot
+// with many keys, only the hash buckets that differ are examined. Merging never discards a write,
+// so both sides may repair at the same time, and clients may keep writing.
 //
-// The hash ranges to compare wait in a queue. One message takes as many ranges as it has room for,
-// and what its answer leaves open returns to the queue.
+// The hash ranges to compare wait in a queue. One message carries as many ranges as fit, and any
+// range that the response does not cover returns to the queue.
 
 import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -51,10 +51,10 @@ interface Task {
   readonly queue: Part[];
 }
 
-/** Slots compared in one message, if they have few keys. */
+/** Maximum number of slots compared in one message, if they have few keys. */
 export const SLOTS_TOGETHER = 16;
 
-/** Slots whose buckets are compared concurrently. */
+/** Number of slots whose buckets are compared concurrently. */
 const SLOTS_AT_ONCE = 4;
 
 /**
@@ -64,13 +64,14 @@ const SLOTS_AT_ONCE = 4;
 const KEYS_WITHOUT_BUCKETS_MAX = 256;
 
 /**
- * If more buckets differ, the whole slot is compared: each bucket on its own reads the slot again.
+ * If more buckets than this differ, the whole slot is compared, because each separate bucket
+ * comparison reads the slot again.
  */
 const BUCKETS_APART_MAX = 4;
 
 /**
- * For keys that were in flight during a comparison. The slower the links are, the more of them
- * there are, so their window must not shrink to a single key.
+ * Window for exchanging keys whose writes were in flight during a comparison. Slower links mean
+ * more such keys, so the window must not shrink to a single key.
  */
 const IN_FLIGHT_WINDOW = { atStart: 256, min: 128, max: 256 };
 
@@ -94,8 +95,8 @@ export class SlotRepair {
   }
 
   /**
-   * Returns the outcome for each slot, except for those that could not be compared completely: the
-   * other side did not answer, or a copy is damaged. Rejects if the local disk fails otherwise.
+   * Returns the outcome for each slot, except for slots that could not be compared completely
+   * because the peer did not respond or a copy is corrupt. Rejects on any other local disk failure.
    */
   async run(
     member: MemberIndex,
@@ -112,8 +113,8 @@ export class SlotRepair {
   }
 
   /**
-   * Sends these keys to the member, and fetches those of which the member knows more. Returns the
-   * outcome for each of their slots. Never rejects.
+   * Sends these keys to the member, and fetches the keys for which the member has newer writes.
+   * Returns the outcome for each of their slots. Never rejects.
    */
   async exchange(
     member: MemberIndex,
@@ -151,7 +152,10 @@ export class SlotRepair {
     else for (const range of bucketRanges(answer.differing)) queue.push({ slot, ...range });
   }
 
-  /** Sends one message for the first parts of the queue, and repairs what its answer reveals. */
+  /**
+   * Sends one message for the first parts in the queue, and repairs the differences that the
+   * response reveals.
+   */
   async #askNext(task: Task): Promise<void> {
     const { peers, requestMs } = this.#context;
     const { member, keyspace, queue } = task;
@@ -170,7 +174,8 @@ export class SlotRepair {
     const request = { kind: 'compare-keys', keyspace: keyspace.number, salt, parts } as const;
     const answer = await answerOf(peers, member, request, requestMs);
     if (answer.kind !== 'keys' || answer.parts.length === 0) {
-      // A refusal concerns only the first part: the other side looked no further.
+      // A rejection applies only to the first part, because the peer did not examine the later
+      // parts.
       const open = [...asked.map(({ part }) => part), ...queue.splice(0)];
       const dropped = answer.kind === 'refused' ? open.splice(0, 1) : open.splice(0);
       for (const { slot } of dropped) task.incomplete.add(slot);
@@ -185,8 +190,8 @@ export class SlotRepair {
   }
 
   /**
-   * Takes as many parts from the queue as one message has room for, and reads their keys. The
-   * result is empty only if none of them can be read.
+   * Removes as many parts from the queue as fit in one message, and reads their keys. The result is
+   * empty only if none of the parts can be read.
    */
   async #dequeue({ keyspace, queue, incomplete }: Task): Promise<AskedPart[]> {
     const asked: AskedPart[] = [];
@@ -228,7 +233,10 @@ export class SlotRepair {
   }
 }
 
-/** Undefined if the data is damaged: damage in one slot must not stop the repair of the others. */
+/**
+ * Resolves with undefined if the data is corrupt, because corruption in one slot must not stop the
+ * repair of other slots.
+ */
 async function readable<T>(reading: Promise<T>): Promise<T | undefined> {
   try {
     return await reading;
@@ -254,9 +262,9 @@ function bucketRanges(differing: number): HashRange[] {
 }
 
 export interface ExchangeCounters {
-  /** Objects sent because the other side lacked writes. */
+  /** Number of objects sent because the peer was missing writes. */
   keysSent: number;
-  /** Objects fetched because this node lacked writes. */
+  /** Number of objects fetched because this node was missing writes. */
   keysFetched: number;
 }
 
@@ -272,12 +280,12 @@ export interface Exchanged {
   isInSync: boolean;
 }
 
-/** A slower answer is taken as a sign of load and shrinks the window. */
+/** A response slower than this threshold is treated as a sign of load and shrinks the window. */
 const SLOW_MS = 50;
 
 /**
- * Repairs one key between this node and another member: each side that lacks a write receives the
- * object of the other and merges it. A `PacedWindow` bounds the number of exchanges in flight.
+ * Repairs one key between this node and another member: each side that is missing a write receives
+ * the other side's object and merges it. A `PacedWindow` bounds the number of exchanges in flight.
  */
 class ObjectExchange {
   readonly counters: ExchangeCounters = { keysSent: 0, keysFetched: 0 };
@@ -307,7 +315,10 @@ class ObjectExchange {
     }
   }
 
-  /** Never rejects: the next comparison finds whatever failed here. */
+  /**
+   * Fetches and merges the member's object. Never rejects, because the next comparison finds
+   * whatever failed here.
+   */
   async #fetch(
     member: MemberIndex,
     keyspace: Keyspace,
@@ -339,7 +350,10 @@ class ObjectExchange {
     }
   }
 
-  /** Never rejects, for the same reason. */
+  /**
+   * Sends the local object to the member. Never rejects, because the next comparison finds whatever
+   * failed here.
+   */
   async #send(
     member: MemberIndex,
     keyspace: Keyspace,
@@ -360,7 +374,7 @@ class ObjectExchange {
       if (!isKept) exchanged.isInSync = false;
       else this.counters.keysSent += 1;
       exchanged.bytes += object.length;
-      // A key that was not listed there may be absent because its deletion was purged.
+      // A key that the peer did not list may be absent because its tombstone was purged.
       const isOutdated = isKept && !weLack && !descends(sent.context, answer.context);
       if (isOutdated) await this.#fetch(member, keyspace, at, exchanged);
     } catch {

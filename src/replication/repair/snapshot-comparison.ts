@@ -1,5 +1,6 @@
 // Establishes that several replicas agree on slots while clients keep writing to them, without
-// reading the slots. The cost follows the number of writes in flight, not the size of a slot.
+// reading the slots. The cost is proportional to the number of writes in flight, not to the size of
+// a slot.
 //
 //   1. Each replica takes a snapshot of the digests of the slots (digest-snapshots.ts). Most slots
 //      are equal.
@@ -9,9 +10,10 @@
 //      without them, all other keys were equal.
 //   4. The listed keys that differed then, and still differ, are exchanged.
 //
-// The guarantee for a slot in the result: each replica has every write that any of them had when
-// the comparison began, or knows it to be obsolete. A key was equal on all replicas at moments
-// after the beginning, or it was exchanged afterwards; and a copy never loses knowledge.
+// The guarantee for a slot in the result: each replica has every write that any replica had when
+// the comparison began, or knows that write to be obsolete. This holds because each key was either
+// equal on all replicas at some time after the start, or was exchanged afterwards, and because a
+// replica never forgets a write.
 
 import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -29,9 +31,12 @@ export interface SnapshotDependencies {
   readonly repair: SlotRepair;
 }
 
-/** The pauses before the attempts at step 2, in which writes in flight arrive. */
+/** Pauses before the attempts at step 2, which give in-flight writes time to arrive. */
 const PAUSES_MS = [2, 20, 150];
-/** A slot with more keys is worth a longer wait for a replica that lags, which saves a scan. */
+/**
+ * For a slot with more keys than this, a longer wait for a lagging replica is worthwhile because it
+ * saves a scan.
+ */
 export const LARGE_SLOT_KEYS = 1_000;
 const LARGE_SLOT_PAUSE_MS = 800;
 
@@ -92,8 +97,8 @@ export class SnapshotComparison {
   }
 
   /**
-   * Takes the keys that have changed out of the digests, and adds them to `excluded`. Returns the
-   * keys that must be exchanged; undefined if a replica did not answer.
+   * Removes the changed keys from the digests and adds them to `excluded`. Returns the keys that
+   * must be exchanged, or undefined if a replica did not respond.
    */
   async #excludeChanges(
     differing: ReadonlyMap<Slot, Digests>,
@@ -122,7 +127,10 @@ export class SnapshotComparison {
     });
   }
 
-  /** Returns the slots of the keys that did not reach all replicas. */
+  /**
+   * Exchanges the keys with all replicas. Returns the slots of the keys that did not reach every
+   * replica.
+   */
   async #exchange(keys: readonly SlotKey[]): Promise<Set<Slot>> {
     const slots = [...new Set(keys.map(({ slot }) => slot))];
     const synced = await syncAll(this.#others, slots, (member, pending) => {
@@ -133,7 +141,10 @@ export class SnapshotComparison {
     return new Set(slots).difference(synced);
   }
 
-  /** The list of each replica; undefined unless all have answered with `count` digests. */
+  /**
+   * Returns the digest list of each replica, or undefined unless every replica responded with
+   * `count` digests.
+   */
   async #digests(request: SnapshotRequest, count: number): Promise<Buffer[] | undefined> {
     const lists = (await this.#askAll(request)).flatMap((answer) => {
       const isWhole =
@@ -155,9 +166,9 @@ export class SnapshotComparison {
 const LOST: Answer = { kind: 'lost', wasSent: true };
 
 /**
- * Brings this node and all `others` in sync, by repairs between this node and each of them. Returns
- * the slots for which that succeeded. The first pass collects all writes on this node. The second
- * pass brings each member what came from the others.
+ * Syncs this node and all `others` through pairwise repairs between this node and each member.
+ * Returns the slots for which this succeeded. The first pass collects all writes on this node. The
+ * second pass gives each member the writes that came from the other members.
  */
 export async function syncAll(
   others: readonly MemberIndex[],

@@ -1,6 +1,6 @@
-// Two replicas of one keyspace that share all slots and compare themselves, for tests and the
-// benchmark. Each side has an engine, a replica and a comparison. Their messages are encoded and
-// decoded as on the wire, and counted, but use no socket.
+// Two replicas of one keyspace that share all slots and run anti-entropy with each other, for tests
+// and the benchmark. Each side has an engine, a replica and a comparison. Their messages are
+// counted, and encoded and decoded as on the wire, but use no socket.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { NodeId } from '../../base/ids.ts';
@@ -31,7 +31,7 @@ const KEYSPACE = DEFAULT_KEYSPACE;
 export const FRAME_BYTES = 30;
 const REQUEST_MS = 60_000;
 
-/** The messages exchanged between two sides in both directions, by the kind of the request. */
+/** Counts the messages exchanged between two sides in both directions, by request kind. */
 export class Traffic {
   readonly bytesByKind = new Map<Request['kind'], number>();
   messages = 0;
@@ -79,7 +79,7 @@ export class Side {
     this.context = { ...loaded, replica: this.replica };
   }
 
-  /** Begins a comparison with `other`, which has to meet this side as well. */
+  /** Begins a comparison with `other`, which must call meet() with this side as well. */
   meet(other: Side): Comparison {
     this.#other = other;
     this.#comparison = new Comparison(this.context);

@@ -22,7 +22,7 @@ class Side {
     this.shared = new SharedSlots(DEFAULT_KEYSPACE, SlotSet.of([...SlotSet.ALL].filter(isShared)));
   }
 
-  /** Changes the digest of a slot as a write would; `number` selects the new value. */
+  /** Changes the digest of a slot as a write would; `key` selects the new value. */
   change(slot: number, key: number): void {
     const at = { keyspace: DEFAULT_KEYSPACE.number, slot: slot as Slot };
     const { high, low } = digestOf(7, { ...at, key: Buffer.from(`${slot} ${key}`) }, KNOWN);
@@ -39,7 +39,10 @@ class Side {
   }
 }
 
-/** What `one` finds, and how many requests that takes. `meanwhile` runs after each answer. */
+/**
+ * Returns the differing slots that `one` finds and the number of requests needed. `meanwhile` runs
+ * after each response.
+ */
 function found(one: Side, two: Side, from: readonly TreeNode[] = [ROOT], meanwhile = () => {}) {
   const all = new Map<Slot, string>();
   let turns = 0;
@@ -93,7 +96,7 @@ test('exactly the shared slots that differ are found, in two round trips', () =>
   fc.assert(check, { numRuns: 60 });
 });
 
-test('a lasting difference is found while other slots are written', () => {
+test('a persistent difference is found while other slots are being written', () => {
   const check = fc.property(changes, changes, (differing, busy) => {
     const [one, two] = [new Side(everything), new Side(everything)];
     for (const each of differing) one.change(...each);

@@ -5,7 +5,7 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Engine } from '../../storage/engine.ts';
 
-/** The machine, its storage and the cluster. */
+/** Step 1: the machine, its storage and the cluster view. */
 export interface BaseContext {
   readonly clock: Clock;
   readonly log: Log;
@@ -13,7 +13,10 @@ export interface BaseContext {
   readonly engine: Engine;
   readonly view: ClusterView;
   readonly keyspaces: readonly Keyspace[];
-  /** Time limit of a request, in milliseconds. Then it is decided without the missing answers. */
+  /**
+   * Request timeout in milliseconds. When it expires, the outcome is decided without the missing
+   * responses.
+   */
   readonly requestMs: number;
   /** Seed of the digests of keys, the same on all nodes of the cluster. */
   readonly digestSeed: number;

@@ -1,5 +1,5 @@
-// What all parts of replication share on one node. A start builds it in three steps. Each interface
-// has what exists after one step, and what that step builds needs nothing of the later ones.
+// The dependencies that all replication components on one node share. Startup builds them in three
+// steps. Each interface lists what exists after one step, and no step depends on a later step.
 
 import type { Peers } from '../../protocol/cluster-view.ts';
 import type { Admission } from '../load/admission.ts';
@@ -7,7 +7,7 @@ import type { SlotTraffic } from '../load/slot-traffic.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
-/** With the copies of this node, and the way to the other nodes. */
+/** Step 3: adds the local replica and the connections to the other nodes. */
 export interface ReplicationContext extends ReplicaContext {
   readonly replica: Replica;
   readonly peers: Peers;

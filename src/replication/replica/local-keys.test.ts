@@ -6,7 +6,10 @@ import { commonEnd, versionsByKey } from './local-keys.ts';
 
 const version = { context: [], siblings: [] };
 
-/** `keys`: "key@slot.hash"; `next`: "slot.hash", or nothing. */
+/**
+ * Builds a listing. Each key has the form "key@slot.hash", and the optional `next` has the form
+ * "slot.hash".
+ */
 function listing(keys: string[], next?: string): Listing {
   const positionOf = (text: string) => {
     const [slot, hash] = text.split('.').map(Number) as [number, number];

@@ -1,8 +1,8 @@
-// Lists and counts the keys that this node has in a range of slots. The order is that of
-// key-listing.ts: slot, hash, key. The engine keeps the keys of a slot in the order of their bytes,
-// so each page reads the whole slot and keeps the `count` keys with the least hashes. Slots are
-// small, since there are 16,384 of them. Only a hash tag with very many keys makes a slot large;
-// then each page takes time in proportion to the size of the slot, in small steps.
+// Lists and counts the keys that this node stores in a range of slots, in the order of
+// key-listing.ts: slot, hash, key. The engine keeps the keys of a slot in byte order, so each page
+// reads the whole slot and keeps the `count` keys with the smallest hashes. Slots are small,
+// because there are 16,384 of them. Only a hash tag with very many keys makes a slot large. Each
+// page then takes time proportional to the size of the slot, in small steps.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
@@ -18,11 +18,14 @@ import type { ReplicationContext } from './context.ts';
 
 const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 
-/** Limits of one reply, whatever the request asks for: it must fit into a frame between nodes. */
+/**
+ * Limits of one response, regardless of the requested count, because it must fit into one
+ * inter-node frame.
+ */
 const COUNT_MAX = 10_000;
 const KEY_BYTES_MAX = 1024 * 1024;
 
-/** After this time the scan lets other work run, in milliseconds. */
+/** The scan yields to the event loop after this many milliseconds. */
 const STEP_MS = 4;
 
 /** Lists the keys that this node has. Keys with the same hash are always on the same page. */
@@ -65,9 +68,11 @@ interface Candidate {
 }
 
 interface SlotKeys {
-  /** The keys with the least hashes, from the start of the request on, in order. */
+  /**
+   * The keys with the smallest hashes, in order, beginning at the start position of the request.
+   */
   readonly found: readonly Candidate[];
-  /** Where the first omitted key is; undefined if none was omitted. */
+  /** Position of the first omitted key, or undefined if no key was omitted. */
   readonly next: KeyPosition | undefined;
 }
 
@@ -100,12 +105,12 @@ async function* keysBySlot(
   if (least !== undefined) yield least.keys();
 }
 
-/** Keeps the keys of a slot with the least hashes. Keys with equal hashes stay together. */
+/** Keeps the keys of a slot with the smallest hashes. Keys with equal hashes stay together. */
 class LeastHashes {
   readonly slot: Entry['slot'];
   readonly #limit: number;
   #candidates: Candidate[] = [];
-  /** The least hash that was dropped. */
+  /** The smallest hash that was dropped. */
   #leastLeftOut = Number.POSITIVE_INFINITY;
 
   constructor(slot: Entry['slot'], limit: number) {
@@ -166,7 +171,9 @@ export function countOwnKeys(
 
 export interface KeyVersions {
   readonly key: Buffer;
-  /** The version of each listing, by index; undefined if it lacks the key. */
+  /**
+   * The key's version in each listing, by index, or undefined where the listing is missing the key.
+   */
   readonly versions: (ObjectVersion | undefined)[];
 }
 

@@ -9,7 +9,7 @@ import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RebuildState } from './rebuild-state.ts';
 import type { TermBook } from './term-store.ts';
 
-/** With what the node remembers beside its copies, as loaded from its disk. */
+/** Step 2: adds the replication metadata that the node loads from its disk. */
 export interface ReplicaContext extends BaseContext {
   readonly hints: HintBook;
   readonly watermarks: PurgeWatermarks;

@@ -1,13 +1,13 @@
-// The terms that this node has promised to the leaders of slots in linearizable keyspaces. Who has
-// promised a term keeps nothing more of earlier ones, also after a restart: so the promise is
-// durable before anybody hears of it.
+// Stores the terms that this node has promised to slot leaders in linearizable keyspaces. A node
+// that has promised a term accepts no more writes from earlier terms, even after a restart. The
+// promise is therefore made durable before any other node learns of it.
 //
 //   keyspace 255, slot;  key: 06 | u8 keyspace   value: varint term
 //
-// The hybrid time of a write in these keyspaces names its term and its number in that term, so the
-// greatest one is the last. Clients may use it as a fencing token. A term begins with the wall
-// clock if that is later than all terms before: so these times still tell about when something was
-// written, and nothing depends on whether the clock is right.
+// The hybrid time of a write in these keyspaces encodes its term and its number within that term,
+// so the write with the greatest time is the latest. Clients may use the time as a fencing token. A
+// term starts at the wall clock if that is later than all previous terms. These times therefore
+// still show roughly when something was written, but correctness does not depend on the clock.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -21,7 +21,7 @@ import type { Put } from '../../storage/engine-key.ts';
 
 const RECORD = 6;
 
-/** As many as there are hybrid times in 16 seconds. */
+/** Maximum number of writes in one term: the number of hybrid times in 16 seconds. */
 export const WRITES_PER_TERM = 2 ** 25;
 
 /** The term that would begin at this time of the wall clock. */
@@ -45,13 +45,13 @@ export function termOf(object: ObjectVersion): number {
 
 interface Promised extends SlotAt {
   term: number;
-  /** Of the write that made it durable. */
+  /** Sequence number of the write that persisted the promise. */
   sequence: number;
 }
 
 export class TermBook {
   readonly #engine: Engine;
-  /** By keyspace, then by slot. */
+  /** The promises, indexed by keyspace and then by slot. */
   readonly #promised: Map<number, Promised>[] = [];
 
   constructor(engine: Engine) {
@@ -69,8 +69,8 @@ export class TermBook {
   }
 
   /**
-   * Promises the term, unless that or a later one was promised. Resolves when it is durable. Throws
-   * or rejects as Engine.write.
+   * Promises the term, unless the same or a later term has already been promised. Resolves when the
+   * promise is durable. Throws or rejects with the errors of Engine.write.
    */
   promise({ keyspace, slot }: SlotAt, term: number): MaybePromise<void> {
     const slots = (this.#promised[keyspace] ??= new Map());
@@ -85,7 +85,7 @@ export class TermBook {
     if (sequence > this.#engine.durableSequence()) return this.#engine.whenDurable(sequence);
   }
 
-  /** Loads a record from before the start. Others of its keyspace are left alone. */
+  /** Loads a persisted record at startup. Other kinds of records in its keyspace are ignored. */
   load({ slot, key, value, sequence }: Entry): void {
     const r = new ByteReader(key);
     if (r.u8() !== RECORD) return;
@@ -94,7 +94,7 @@ export class TermBook {
     (this.#promised[keyspace] ??= new Map()).set(slot, { keyspace, slot, term, sequence });
   }
 
-  /** All records, for writing them anew. */
+  /** Returns all records, so that they can be rewritten. */
   records(): Put[] {
     return this.#promised.flatMap((slots) => [...slots.values()].map((each) => putOf(each, true)));
   }

@@ -1,4 +1,4 @@
-// A context for tests of single parts.
+// A replication context for unit tests of single components.
 
 import { SlotSet } from '../../base/slot-set.ts';
 import type { Clock } from '../../host/host.ts';
@@ -11,7 +11,10 @@ import { Admission } from '../load/admission.ts';
 import { SlotTraffic } from '../load/slot-traffic.ts';
 import type { ReplicationContext } from './context.ts';
 
-/** What is not in `own` and has no default is undefined: the part under test must not use it. */
+/**
+ * Fields that are not in `overrides` and have no default are undefined, so the component under test
+ * must not use them.
+ */
 export function testContext(
   own: {
     readonly [Name in keyof ReplicationContext]?: Partial<ReplicationContext[Name]>;
@@ -24,7 +27,7 @@ export function testContext(
   return { ...machine, ...settings, ...own } as ReplicationContext;
 }
 
-/** What a view says of the slots of members, for any function that names their holders. */
+/** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */
 export function slotsBy(
   holders: ClusterView['holders'],
 ): Pick<ClusterView, 'holders' | 'heldBy' | 'slotsWhere'> {

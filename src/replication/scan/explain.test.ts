@@ -23,7 +23,7 @@ function shown(versions: ObjectVersion[], rule: 'latest' | 'siblings'): string[]
   });
 }
 
-test('a read returns all concurrent writes, or with `latest` the latest one', () => {
+test('a read returns all concurrent writes, or only the newest under `latest`', () => {
   const one = version([[A, 1]], facts(A, 1));
   const two = version([[B, 2]], facts(B, 2));
   deepEqual(shown([one, two], 'siblings'), ['a1 answered', 'b2 answered']);

@@ -1,6 +1,6 @@
-// Explains to an operator what each replica of a key has, and why a read returns what it returns.
-// It asks all replicas and needs no quorum: a replica that does not answer in time is reported as
-// silent.
+// Explains to an operator what each replica of a key stores, and why a read returns the result that
+// it does. All replicas are queried and no quorum is needed: a replica that does not respond in
+// time is reported as silent.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
@@ -15,8 +15,8 @@ import type { ReplicationContext } from '../replica/context.ts';
 export interface ReplicaReport {
   readonly member: MemberIndex;
   /**
-   * `has`: it has `version`. `has-nothing`: it has no sibling, at most the context of replaced
-   * ones. `refuses`: `why` has the reason.
+   * `has`: the replica stores `version`. `has-nothing`: it stores no sibling, at most the context
+   * of replaced siblings. `refuses`: it rejected the request, and `why` gives the reason.
    */
   readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
   readonly version: ObjectVersion | undefined;
@@ -28,12 +28,18 @@ export interface KeyExplanation {
   readonly reports: readonly ReplicaReport[];
   /** Fallbacks that store the key for absent primaries. */
   readonly fallbacks: readonly ReplicaReport[];
-  /** Primaries for which this node has a hint: they lack its copy and get it when they are back. */
+  /**
+   * Primaries for which this node has a hint. They are missing its copy and receive it when they
+   * come back.
+   */
   readonly hinted: readonly MemberIndex[];
   readonly verdicts: readonly Verdict[];
 }
 
-/** Never rejects. Takes at most the time limit of a request. */
+/**
+ * Collects the state of a key from all its replicas. Never rejects, and takes at most the request
+ * timeout.
+ */
 export async function explainKey(
   context: ReplicationContext,
   keyspace: Keyspace,
@@ -72,7 +78,7 @@ async function hintedFrom(
       if ((await hints.sequenceOf(view.nodeNumber(member), at)) > 0) hinted.push(member);
     }
   } catch (error) {
-    // If the disk cannot be read, the report of this node says so.
+    // If the disk cannot be read, the report for the local replica shows the error.
     if (!(error instanceof KvorumError)) throw error;
   }
   return hinted;
@@ -115,10 +121,10 @@ function report(member: MemberIndex, version: ObjectVersion | undefined): Replic
 }
 
 /**
- * What becomes of a write when the copies of all replicas are merged. `answered`: a read returns
- * it. `deleted`, `expired`: it is there, but has no live value. `replaced`: a replica that knew it
- * has a later write instead. `older`: it is concurrent with the winner, which has a later hybrid
- * time.
+ * What happens to a write when the copies of all replicas are merged. `answered`: a read returns
+ * it. `deleted`, `expired`: it survives the merge, but has no live value. `replaced`: a replica
+ * that knew it has a later write instead. `older`: it is concurrent with the winner, which has a
+ * later hybrid time.
  */
 export type Fate = 'answered' | 'deleted' | 'expired' | 'replaced' | 'older';
 
@@ -128,7 +134,10 @@ export interface Verdict {
   readonly fate: Fate;
 }
 
-/** `versions`: those of all replicas that have one. The result is ordered by dot. */
+/**
+ * Returns the fate of every write in `versions`, the versions reported by the replicas, ordered by
+ * dot.
+ */
 export function verdicts(
   versions: readonly ObjectVersion[],
   rule: ConflictRule,

@@ -3,7 +3,7 @@
 // every replica. A key that exists from the first page to the last is returned exactly once,
 // whatever is written meanwhile.
 //
-// A page covers slots with the same primaries. It asks as many replicas as a read would and
+// A page covers slots with the same primaries. It queries as many replicas as a read would and
 // merges their versions, so that it lists exactly the keys that a quorum read would find.
 
 import { assert } from '../../base/assert.ts';
@@ -42,10 +42,10 @@ import {
 /** Maximum number of ranges that one page reads if they turn out to be empty. */
 const RANGES_MAX = 32;
 
-/** Whether a read finds the key; true if the read fails. */
+/** Returns whether a read finds the key, or true if the read fails. */
 type IsThere = (request: GetRequest) => Promise<boolean>;
 
-/** Returns the keys found so far if the time limit passes. */
+/** Lists one page of keys. Returns the keys found so far if the timeout expires. */
 export async function listKeys(
   context: ReplicationContext,
   request: ListRequest,
@@ -94,7 +94,10 @@ export async function countKeys(
   return total;
 }
 
-/** The live keys in slots of which this node is the first live primary, and those that expire. */
+/**
+ * Number of live keys, and of keys with an expiry, in the slots of which this node is the first
+ * live primary.
+ */
 export interface OwnFigures {
   readonly number: KeyspaceNumber;
   readonly keys: number;
@@ -123,7 +126,7 @@ function ownFigures(context: ReplicationContext, keyspace: Keyspace): OwnFigures
   return { number, keys, expiring: expiring.expiringIn(number) };
 }
 
-/** For each node, the slots of which it is the first live primary. */
+/** Maps each node to the slots of which it is the first live primary. */
 function slotsByLeader(
   context: ReplicationContext,
   number: KeyspaceNumber,
@@ -171,7 +174,10 @@ async function listRange(
   return { kind: 'page', keys, next: end ?? after };
 }
 
-/** The last slot of the range from `slot` on that has the same primaries, in whatever order. */
+/**
+ * Returns the last slot of the range that starts at `slot` and has the same primaries, in any
+ * order.
+ */
 function rangeEnd(
   view: ClusterView,
   keyspace: Keyspace,
@@ -199,8 +205,8 @@ interface Wanted {
 }
 
 /**
- * Collects the listing of this node and then those of other members, local ones first, until every
- * share of the requirement is met.
+ * Collects the local listing and then the listings of other members, same data center first, until
+ * every part of the quorum requirement is met.
  */
 async function ownAndOthers(
   context: ReplicationContext,
@@ -239,7 +245,10 @@ async function ownAndOthers(
   return [...held.values()];
 }
 
-/** Undefined if the disk cannot be read. Other replicas must then answer. */
+/**
+ * Returns the local listing, or undefined if the disk cannot be read. Other replicas must then
+ * respond.
+ */
 async function ownListing(
   context: ReplicationContext,
   request: SlotsRequest,
@@ -269,8 +278,9 @@ function askEach(
 }
 
 /**
- * The keys that have a live value. If some of the replicas lack a key, it may have been deleted and
- * its tombstone erased there. Only a read can decide this, and it also repairs the stale replicas.
+ * Returns the keys that have a live value. If a key is missing on some replicas, it may have been
+ * deleted and its tombstone purged there. Only a read can decide this, and the read also repairs
+ * the stale replicas.
  */
 async function liveKeys(
   found: readonly KeyVersions[],

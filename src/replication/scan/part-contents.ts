@@ -1,5 +1,4 @@
-// What the parts of a backup contain, for decisions that the command line makes before it changes
-// anything.
+// Inspects the parts of a backup, for decisions that the CLI makes before it changes anything.
 
 import { ByteReader } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';

@@ -18,7 +18,7 @@ import { readPart } from './slot-part.ts';
 const { number: keyspace } = DEFAULT_KEYSPACE;
 const slot = slotOf(Buffer.from('a'));
 
-test('a replica with megabytes of what was erased elsewhere does not bring it back', async () => {
+test('a stale replica with megabytes of purged keys does not resurrect them', async () => {
   const world = new SimWorld(1);
   const sides: Side[] = [];
   for (const self of [0, 1]) {
@@ -42,7 +42,7 @@ test('a replica with megabytes of what was erased elsewhere does not bring it ba
   }
   clean.context.watermarks.load({ keyspace, slot }, [{ actor: actorOf(9, 1), counter: 60 }]);
 
-  // Each side asks the other one.
+  // Each request is routed through the opposite side.
   let asked = 0;
   const ask: Ask = (member, request) => {
     asked += 1;

@@ -1,12 +1,13 @@
-// Reads whole slots as quorum reads would find each of their keys: for backups, and to compare a
-// backup with what a cluster has. Every write that was acknowledged before is in the result.
+// Reads whole slots with the same result that quorum reads of all their keys would give. It is used
+// for backups, and to compare a backup with the contents of a cluster. The result contains every
+// write that was acknowledged before the read.
 //
 //   digests of the slot from its live primaries → all equal: the copy of one of them
 //                                               → else: the copies of all, merged key by key
 //
-// As a rule only slots that are being written differ. A copy may be read after its digest was told:
-// it has got more since then, and never loses an acknowledged write. Only a slot that has moved
-// away is dropped, and then another topology holds.
+// Usually only slots that are being written differ. A copy may safely be read after its digest was
+// reported, because a copy only gains writes and never loses an acknowledged write. A slot is
+// dropped only after it has migrated away, and in that case the topology has changed.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
@@ -28,7 +29,7 @@ import { writePart } from './slot-part.ts';
 import { SlotSurvey, type SlotVerdict } from './slot-survey.ts';
 
 export interface CopiesPage {
-  /** Encoded by writePart(). */
+  /** The backup parts, encoded by writePart(). */
   readonly parts: Buffer;
   /** Where the next page begins; undefined if all slots are complete. */
   readonly next: CopyPosition | undefined;
@@ -36,9 +37,9 @@ export interface CopiesPage {
 
 export interface CopiesRequest {
   readonly keyspace: KeyspaceNumber;
-  /** Ascending. */
+  /** The slots to read, in ascending order. */
   readonly slots: readonly Slot[];
-  /** `next` of the page before. */
+  /** `next` of the previous page. */
   readonly from?: CopyPosition | undefined;
 }
 
@@ -46,19 +47,19 @@ export interface CopiesRequest {
 interface Stretch extends SlotVerdict {
   readonly keyspace: KeyspaceNumber;
   readonly start: CopyPosition;
-  /** Inclusive. */
+  /** Last slot of the range (inclusive). */
   readonly toSlot: Slot;
 }
 
 type Copies = Pick<CopiesReply, 'items' | 'next'>;
 
-/** Size of a page, apart from its last object. */
+/** Maximum size of a page, excluding its last object. */
 const PAGE_BYTES = 1024 * 1024;
-/** Slots whose digests are asked for at once. */
+/** Number of slots whose digests are requested at a time. */
 const SURVEY_SLOTS = 256;
-/** Keys that are merged at once. */
+/** Number of keys that are merged concurrently. */
 const KEYS_AT_ONCE = 64;
-/** Stands for a slot whose replicas differ. */
+/** Digest value that marks a slot whose replicas differ. */
 const DIFFERENT = 2n ** 64n - 1n;
 const NOTHING: Copies = { items: Buffer.alloc(0), next: undefined };
 
@@ -74,8 +75,8 @@ export class QuorumCopies {
   }
 
   /**
-   * The digests of all slots, 8 bytes each: 0 if a slot is empty; all ones if its replicas differ,
-   * or if too few of them answer.
+   * Returns the digests of all slots, 8 bytes each: 0 if a slot is empty, and all ones if its
+   * replicas differ or too few of them respond.
    */
   async digests(keyspace: KeyspaceNumber): Promise<Buffer> {
     const survey = await this.#survey({ keyspace, ...ALL_SLOTS });
@@ -88,7 +89,7 @@ export class QuorumCopies {
     return digests;
   }
 
-  /** Rejects with NO_ANSWER, or with the error of a replica. */
+  /** Reads one page of slots. Rejects with NO_ANSWER, or with the error of a replica. */
   async page({ keyspace, slots, from }: CopiesRequest): Promise<CopiesPage> {
     const w = new ByteWriter(PAGE_BYTES);
     const wanted = from === undefined ? slots : slots.filter((slot) => slot >= from.slot);
@@ -106,7 +107,9 @@ export class QuorumCopies {
     return { parts: w.view(), next };
   }
 
-  /** A key as a quorum read finds it. Rejects as page(). */
+  /**
+   * Returns a key's object as a quorum read would find it. Rejects with the same errors as page().
+   */
   async object(at: KeyAt): Promise<StoredObject> {
     const { keyspace, slot } = at;
     const survey = await this.#survey({ keyspace, fromSlot: slot, toSlot: slot });
@@ -118,7 +121,8 @@ export class QuorumCopies {
   }
 
   /**
-   * Adds slots until they are complete or the page is full. Returns where it ended before that.
+   * Adds slots until all are complete or the page is full. Returns the position at which to
+   * continue if the page filled up first.
    */
   async #addSlots(
     w: ByteWriter,
@@ -151,7 +155,7 @@ export class QuorumCopies {
     return stretch.digest === 0n ? NOTHING : this.#copyOfOne(stretch);
   }
 
-  /** Reads the slots from the first of the members that can. */
+  /** Reads the slots from the first member that can serve them. */
   async #copyOfOne(stretch: Stretch): Promise<Copies> {
     let failure = lost();
     for (const member of stretch.members) {
@@ -175,8 +179,9 @@ export class QuorumCopies {
   }
 
   /**
-   * The next keys of one slot, from all members: at least one, unless the slot ends before. A page
-   * continues after its last key, so one without keys would be asked for again and again.
+   * Returns the next keys of one slot, merged from all members. The result has at least one key
+   * unless the slot ends first, because a page continues after its last key, so an empty page would
+   * be requested forever.
    */
   async #mergedCopies(stretch: Stretch): Promise<Copies> {
     for (let { start } = stretch; ; ) {
@@ -222,8 +227,8 @@ export class QuorumCopies {
   }
 
   /**
-   * The object that the copies of these members make together. A member that lacks the key answers
-   * with what it has erased, so that a stale copy does not bring back what was deleted.
+   * Returns the merge of these members' copies of a key. A member that is missing the key responds
+   * with the versions that it has purged, so that a stale copy does not resurrect a deleted value.
    */
   async #merged(at: KeyAt, members: readonly MemberIndex[]): Promise<StoredObject> {
     const request = { ...at, kind: 'read-object' } as const;
@@ -237,8 +242,8 @@ export class QuorumCopies {
   }
 
   /**
-   * Adds a part for each slot that was read. Returns where to go on if that is before the end of
-   * the stretch.
+   * Adds a part for each slot that was read. Returns the position at which to continue if the range
+   * is not complete.
    */
   #addParts(w: ByteWriter, { keyspace, start, toSlot }: Stretch, { items, next }: Copies) {
     const reader = new ItemReader(keyspace, items);
@@ -283,7 +288,7 @@ function startOf(slot: Slot | undefined): CopyPosition | undefined {
   return slot === undefined ? undefined : { slot, after: undefined };
 }
 
-/** Throws NO_ANSWER. */
+/** Returns the survey's verdict on a slot. Throws NO_ANSWER. */
 function verdictOf(survey: SlotSurvey, slot: Slot): SlotVerdict {
   const verdict = survey.verdictOn(slot);
   if (verdict instanceof KvorumError) throw verdict;
@@ -291,8 +296,8 @@ function verdictOf(survey: SlotSurvey, slot: Slot): SlotVerdict {
 }
 
 /**
- * The place of the last of the consecutive slots from `slots[from]` on that can be read together:
- * from one member, or all empty.
+ * Returns the index of the last slot in the consecutive run from `slots[from]` that can be read
+ * together, because all come from one member or all are empty.
  */
 function lastAlike(survey: SlotSurvey, slots: readonly Slot[], from: number): number {
   const sourceOf = (place: number) => {
@@ -307,7 +312,10 @@ function lastAlike(survey: SlotSurvey, slots: readonly Slot[], from: number): nu
   return end;
 }
 
-/** The key up to which all replies are complete; undefined if they are to the end of the slot. */
+/**
+ * Returns the key up to which all responses are complete, or undefined if they all reach the end of
+ * the slot.
+ */
 function leastEnd(replies: readonly CopiesReply[]): Buffer | undefined {
   let end: Buffer | undefined;
   for (const { next } of replies) {

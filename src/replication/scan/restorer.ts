@@ -1,18 +1,19 @@
-// Writes what a backup has into the cluster, key by key and as writes of its own.
+// Restores the contents of a backup into the cluster, key by key, as new writes.
 //
-// The version vectors of the backup are not taken over. They tell what its nodes had seen, by node
-// numbers and incarnations. In another cluster the same numbers are other writes; in the same one,
-// a replaced value would stay replaced. A write of its own is newer than all that the cluster
-// knows, on all replicas. And no context that a client has kept from before covers it:
+// The backup's version vectors are not reused. They record what the backed-up nodes had seen, by
+// node number and incarnation. In another cluster the same numbers denote different writes; in the
+// same cluster, an overwritten value would stay overwritten. A new write supersedes everything the
+// cluster knows, on all replicas, and no context that a client kept from before the restore covers
+// it:
 //
 // - A write with such a context replaces only what that client has read. The restored value stays
-//   beside it as a sibling, or the later of the two wins where the keyspace keeps the latest.
-// - A write on the condition that nothing has changed since is refused, and the client reads again.
+//   as a sibling or, in a last-write-wins keyspace, the later of the two values wins.
+// - A write conditional on the key being unchanged is rejected, and the client reads again.
 //
-// What clients write while a restore runs stays. To tell it apart, a restore has a time: nothing is
-// written over a sibling that is later. If an attempt ended half way, its own siblings are later
-// too. They are known by their values. The times of a linearizable keyspace are no clock's: there
-// a key is changed only if it is still what the restore has seen.
+// Client writes made during a restore are preserved. To identify them, a restore has a start time
+// and never overwrites a sibling with a later time. Siblings written by an interrupted attempt are
+// later too, and are recognized by their values. Timestamps in a linearizable keyspace are not
+// clock times, so there a key is changed only if it is unchanged since the restore read it.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -33,8 +34,8 @@ import type { QuorumCopies } from './quorum-copies.ts';
 import { readPart, type SlotPart } from './slot-part.ts';
 
 /**
- * `missing`: keys that have a live value keep it. `all`: every key gets the state that it has in
- * the backup, and those that it lacks are deleted.
+ * `missing`: keys that have a live value keep it. `all`: every key is reset to its state in the
+ * backup, and keys that are not in the backup are deleted.
  */
 export const RESTORE_EXTENTS = ['missing', 'all'] as const;
 
@@ -43,20 +44,23 @@ export type RestoreExtent = (typeof RESTORE_EXTENTS)[number];
 export interface RestoreOrder {
   readonly keyspace: KeyspaceNumber;
   readonly extent: RestoreExtent;
-  /** When the restore began. */
+  /** The time at which the restore started. */
   readonly time: HybridTime;
-  /** Encoded by writePart(). */
+  /** The backup's slot parts, encoded by writePart(). */
   readonly parts: Buffer;
 }
 
-/** Numbers of keys. */
+/** Key counts of a restore, by outcome. */
 export interface Restored {
-  /** Got the values that they had. */
+  /** Number of keys restored to their backed-up values. */
   written: number;
   deleted: number;
-  /** Were left as they are: alike, there already, or written since the restore began. */
+  /**
+   * Number of keys left unchanged: identical to the backup, already present, or written since the
+   * restore started.
+   */
   left: number;
-  /** How many of the keys in `left` have only expired values in the backup. Absent if none has. */
+  /** Number of keys in `left` that have only expired values in the backup. Absent if zero. */
   expired?: number;
 }
 
@@ -64,10 +68,10 @@ type Result = 'written' | 'deleted' | 'left';
 
 export type Write = (request: WriteRequest) => MaybePromise<WriteOutcome>;
 
-/** Writes in flight. */
+/** Maximum number of concurrent writes. */
 const KEYS_AT_ONCE = 128;
 
-/** A key in the backup and in the cluster, each encoded. */
+/** The encoded objects of one key in the backup and in the cluster. */
 interface KeyPair {
   readonly at: KeyAt;
   readonly saved: Buffer | undefined;
@@ -86,8 +90,8 @@ export class Restorer {
   }
 
   /**
-   * Safe to repeat. Rejects with BAD_BYTES, and if a key could not be written with NO_ANSWER,
-   * NOT_ENOUGH_REPLICAS, or the error of Coordinator.write.
+   * Idempotent. Rejects with BAD_BYTES if the parts are malformed. If a key could not be written,
+   * rejects with NO_ANSWER, NOT_ENOUGH_REPLICAS, or the error of Coordinator.write.
    */
   async restore(order: RestoreOrder): Promise<Restored> {
     const restored: Restored = { written: 0, deleted: 0, left: 0 };
@@ -95,7 +99,7 @@ export class Restorer {
     return restored;
   }
 
-  /** Goes through the keys of the backup and those of the cluster in the same stretch. */
+  /** Iterates over the backup's keys and the cluster's keys in the same key range. */
   async #restoreParts(
     order: RestoreOrder,
     parts: readonly SlotPart[],
@@ -145,7 +149,8 @@ export class Restorer {
     if (!isLinearizable && present.siblings.some((sibling) => sibling.time > time)) {
       const isOurs = there.length > 0 && there.every((each) => wanted.some((v) => isSame(v, each)));
       if (!isOurs) return 'left';
-      // An attempt ended before enough replicas had the value, or before all siblings were written.
+      // An earlier attempt stopped before enough replicas had the value, or before all siblings
+      // were written.
       if (wanted.length === 1) await this.#put(at, wanted[0] as Sibling, unchanged);
       for (const value of lacking) await this.#put(at, value, { context: EMPTY_VECTOR });
       return 'written';
@@ -163,7 +168,8 @@ export class Restorer {
     if (wanted.length === 1) {
       return (await this.#put(at, wanted[0] as Sibling, how)) ? 'written' : 'left';
     }
-    // All of them replace what was there before, and none of them another one.
+    // Each sibling uses the same context, so it replaces the previous values but not the other
+    // restored siblings.
     for (const value of wanted) await this.#put(at, value, { context });
     return 'written';
   }
@@ -173,7 +179,7 @@ export class Restorer {
     return liveSiblings(decodeObject(pair.saved), 0).length > 0;
   }
 
-  /** The values that the backup has and that have not expired, the oldest first. */
+  /** Returns the key's unexpired values in the backup, oldest first. */
   #valuesIn({ at, saved }: KeyPair): Sibling[] {
     if (saved === undefined) return [];
     const newestFirst = liveSiblings(decodeObject(saved), this.#view.wallMs());
@@ -181,14 +187,17 @@ export class Restorer {
     return conflictRule === 'latest' ? newestFirst.slice(0, 1) : newestFirst.reverse();
   }
 
-  /** Returns whether it was written: a client may have been faster. */
+  /** Returns whether the value was written; a client may have written the key first. */
   async #put(at: KeyAt, { value, expiresAt }: Sibling, how: Partial<WriteRequest>) {
     const change = { kind: 'put', value, expiresAt } as const;
     return isDone(await this.#write({ keyspace: at.keyspace, key: at.key, change, ...how }));
   }
 }
 
-/** Throws NOT_ENOUGH_REPLICAS and NO_ANSWER: the restore is repeated then. */
+/**
+ * Returns whether the write was applied. Throws NOT_ENOUGH_REPLICAS or NO_ANSWER, in which case the
+ * restore must be retried.
+ */
 function isDone(outcome: WriteOutcome): boolean {
   if (outcome.kind === 'ok') return true;
   if (outcome.kind === 'condition-failed') return false;
@@ -211,8 +220,8 @@ function isDone(outcome: WriteOutcome): boolean {
 }
 
 /**
- * Splits the parts so that only the first of a stretch continues a slot, and only the last has not
- * its end. Throws BAD_BYTES.
+ * Groups the parts into ranges in which only the first part may continue a slot and only the last
+ * part may leave a slot incomplete. Throws BAD_BYTES.
  */
 function stretchesOf(bytes: Buffer): SlotPart[][] {
   const stretches: SlotPart[][] = [];
@@ -252,7 +261,9 @@ function startOf([first]: readonly SlotPart[]): CopyPosition | undefined {
   return first && { slot: first.slot, after: first.after };
 }
 
-/** The last key that the parts tell about; undefined if they tell all of their last slot. */
+/**
+ * Returns the last key that the parts cover, or undefined if they cover their last slot completely.
+ */
 function endOf(keyspace: KeyspaceNumber, parts: readonly SlotPart[]): KeyAt | undefined {
   const last = parts.at(-1);
   return last === undefined || last.isLast ? undefined : keysIn(keyspace, last).at(-1)?.at;

@@ -22,7 +22,7 @@ function encoded(part: SlotPart): Buffer {
   return w.copy();
 }
 
-test('a part is read as it was written', () => {
+test('a slot part survives an encoding round trip', () => {
   for (const part of [WHOLE, CONTINUED]) {
     const reader = new ByteReader(encoded(part));
     deepEqual(readPart(reader), part);
@@ -30,7 +30,7 @@ test('a part is read as it was written', () => {
   }
 });
 
-test('damaged bytes are refused, or are another part', () => {
+test('corrupt bytes are rejected or decode to another valid part', () => {
   const samples = [encoded(WHOLE), encoded(CONTINUED)];
   fc.assert(
     fc.property(mutants(samples), (bytes) => {

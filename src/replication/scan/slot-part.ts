@@ -1,14 +1,14 @@
-// The form in which backups travel and are stored: the objects of one slot, or of a part of it, as
-// the storage has them.
+// The format in which backups are transferred and stored: the objects of one slot, or of part of a
+// slot, in their storage encoding.
 //
 //   part    u16 slot │ u8 flags: 1 continues the slot, 2 ends it
 //           bytes: the key after which it continues, with flag 1 only
 //           varint keys with a live value when it was read │ u64 digest │ u32 length │ items
 //   item    u16 slot │ u16 length of the key │ u32 length of the object │ key │ object
 //
-// The items are ordered by the bytes of their keys (batch-items.ts). The parts of a slot follow
-// each other without a gap, so a key between two items did not exist. The digests of all parts of a
-// slot, combined with XOR, are what the slot is compared by (hash-tree.ts).
+// Items are ordered by their key bytes (batch-items.ts). The parts of a slot are contiguous, so a
+// key that falls between two items did not exist. The XOR of the digests of all parts of a slot is
+// the slot's digest (hash-tree.ts).
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -40,7 +40,7 @@ export function writePart(w: ByteWriter, part: SlotPart): void {
   w.raw(part.items);
 }
 
-/** The buffers are views of what is read. Throws BAD_BYTES. */
+/** Decodes a part whose buffers are views of the input. Throws BAD_BYTES. */
 export function readPart(r: ByteReader): SlotPart {
   const slot = r.u16();
   const flags = r.u8();

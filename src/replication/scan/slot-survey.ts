@@ -1,6 +1,6 @@
-// Which copies of some slots have every acknowledged write, and whether they are equal. All live
-// primaries tell the digests of their slots, and which slots they are rebuilding. The questions are
-// those of anti-entropy, which every node of the cluster answers.
+// Determines which replicas of a range of slots have every acknowledged write, and whether those
+// replicas are equal. All live primaries report their slot digests and the slots that they are
+// rebuilding. The survey uses anti-entropy requests, which every node of the cluster supports.
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -26,16 +26,19 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type { Ask } from '../tombstone-gc/purge-round.ts';
 
-/** What a member tells of its copies. */
+/** A member's report on its replicas. */
 interface Told {
-  /** 8 bytes for each slot of the survey. */
+  /** The slot digests: 8 bytes per surveyed slot. */
   readonly digests: Buffer;
   readonly rebuilding: ReadonlySet<Slot>;
 }
 
 /** The copies of a slot that together have every acknowledged write. */
 export interface SlotVerdict {
-  /** At least one: this node if it is among them, then those of its data center. */
+  /**
+   * The members that hold these copies (at least one): this node first if included, then members in
+   * its data center.
+   */
   readonly members: readonly MemberIndex[];
   /** The digest of all of these copies, 0 if they are empty; undefined if they differ. */
   readonly digest: bigint | undefined;
@@ -44,7 +47,7 @@ export interface SlotVerdict {
 export interface SurveyedSlots {
   readonly keyspace: KeyspaceNumber;
   readonly fromSlot: Slot;
-  /** Inclusive. */
+  /** The last slot of the range, inclusive. */
   readonly toSlot: Slot;
 }
 
@@ -55,7 +58,7 @@ export class SlotSurvey {
   readonly #slots: SurveyedSlots;
   readonly #told: ReadonlyMap<MemberIndex, Told>;
   readonly #isRebuilding: boolean;
-  /** By the primaries of a slot, the members whose copies count. */
+  /** Maps a slot's list of primaries to the members whose copies count. */
   readonly #membersOf = new Map<readonly MemberIndex[], readonly MemberIndex[] | KvorumError>();
 
   private constructor(
@@ -69,7 +72,7 @@ export class SlotSurvey {
     this.#isRebuilding = told.values().some(({ rebuilding }) => rebuilding.size > 0);
   }
 
-  /** Asks all live primaries of the slots. Never rejects. */
+  /** Queries all live primaries of the slots. Never rejects. */
   static async of(view: ClusterView, ask: Ask, slots: SurveyedSlots): Promise<SlotSurvey> {
     const { keyspace, fromSlot, toSlot } = slots;
     const members = new Set<MemberIndex>();
@@ -85,10 +88,14 @@ export class SlotSurvey {
     return new SlotSurvey(view, slots, told);
   }
 
-  /** Returns NO_ANSWER if an acknowledged write could be missing in all copies that are known. */
+  /**
+   * Returns a NO_ANSWER error if an acknowledged write could be missing from all replicas that
+   * responded.
+   */
   verdictOn(slot: Slot): SlotVerdict | KvorumError {
     const primaries = this.#view.primaries(this.#keyspaceOf(slot), slot);
-    // Nearly all slots have the same few primaries, and none of them is being rebuilt.
+    // The result is cached because nearly all slots share a few lists of primaries, and usually no
+    // slot is being rebuilt.
     const known = this.#isRebuilding ? undefined : this.#membersOf.get(primaries);
     const members = known ?? this.#judge(slot, primaries);
     this.#membersOf.set(primaries, members);
@@ -127,7 +134,7 @@ export class SlotSurvey {
   }
 }
 
-/** Undefined if the member does not answer. */
+/** Requests the member's report. Returns undefined if the member does not respond. */
 async function askMember(
   ask: Ask,
   member: MemberIndex,
@@ -141,7 +148,8 @@ async function askMember(
   const nodes = Array.from({ length: last - first + 1 }, (_, i) => {
     return { node: FIRST_OF_64 + first + i, digests: Buffer.alloc(FAN_OUT * DIGEST_BYTES) };
   });
-  // Compared with itself, a member shares all of its slots, and each that has keys differs from 0.
+  // When compared with itself, a member shares all of its slots, and it reports every non-empty
+  // slot because its digest differs from 0.
   const [compared, watermarks] = await Promise.all([
     ask(member, { kind: 'compare-digests', keyspace, from: number, nodes }),
     ask(member, { kind: 'read-watermarks', keyspace, slots }),
@@ -158,12 +166,12 @@ async function askMember(
 }
 
 /**
- * Enough answers to see every acknowledged write. Where reads and writes of the keyspace may miss
- * each other, it is as many as a write waits for: more is not promised there.
+ * Returns the quorum needed to see every acknowledged write. If the keyspace's read and write
+ * quorums need not intersect, returns the write quorum, because such a keyspace guarantees no more.
  */
 function needOf(view: ClusterView, keyspace: Keyspace): QuorumRequirement {
   const home = view.dataCenterOf(view.self);
-  // Each data center acknowledges writes alone.
+  // With `local-quorum`, each data center acknowledges writes independently.
   const isLocal = keyspace.copies !== undefined && keyspace.w === 'local-quorum';
   if (isLocal) return requirementOf(keyspace, { letter: 'R', level: 'each-quorum', home });
   const r = requirementOf(keyspace, { letter: 'R', level: keyspace.r, home });

@@ -1,11 +1,11 @@
-// Who may come in, and what they may do: shared by the Redis server and the HTTP server of a node.
+// Authentication and authorization, shared by the Redis server and the HTTP server of a node.
 //
 //   settings (password-file, acl-file) ─┐
 //                                       ├─► accounts ◄── sessions hold theirs
 //   users that the cluster has decided ─┘
 //
-// access/user-precedence.ts says which applies. A session holds an account, which changes
-// in place: new rights apply to connections that are open, as in Redis.
+// access/user-precedence.ts defines which source takes precedence. A session holds an account,
+// which is updated in place, so new permissions apply to open connections, as in Redis.
 
 import { Rights } from '../../access/rights.ts';
 import { DEFAULT_USER, newUser, rulesOf, type User, type UserRecord } from '../../access/user.ts';
@@ -20,43 +20,43 @@ import { FailedLogins } from './failed-logins.ts';
 import { hashPasswordRules, type Passwords, tokenHash } from './passwords.ts';
 import { reloadedSettings, type UserSettings, type UserSettingsSource } from './user-settings.ts';
 
-/** A user as sessions hold it. */
+/** The view of a user that sessions hold. */
 export interface Account {
   readonly name: string;
-  /** Undefined for who has not logged in, and after the user was deleted. */
+  /** Undefined if the client has not logged in or the user has been deleted. */
   readonly user: User | undefined;
   readonly rights: Rights;
-  /** That of `rights`: the only thing that is asked for each command of most users. */
+  /** Copy of `rights.mayAll`. For most users it is the only check made per command. */
   readonly mayAll: boolean;
 }
 
 type Writable<T> = { -readonly [Name in keyof T]: T[Name] };
 
 export interface Credentials {
-  /** Bytes, as a string with one character for each; so is the password. */
+  /** The name and the password are byte strings, with one character per byte. */
   readonly name: string;
   readonly password: string;
 }
 
-/** Where a login or an act comes from. */
+/** The source of a login attempt or an administrative action. */
 export interface Visitor {
-  /** Without the port. */
+  /** The client's address without the port. */
   readonly host: string;
-  /** The address with the port. */
+  /** The client's address with the port. */
   readonly client: string;
   /** Returns the line of CLIENT LIST for the connection. */
   readonly describe: () => string;
-  /** `AUTH`, `HELLO` or `HTTP`. */
+  /** The login method: `AUTH`, `HELLO` or `HTTP`. */
   readonly way: string;
 }
 
-/** Who does something, and from where. */
+/** The account that performs an action, and the address that it connects from. */
 export interface Actor {
   readonly account: Account;
   readonly remoteAddress: string;
 }
 
-/** Has the cluster decide what its users are. */
+/** Proposes a change to the cluster's users through consensus. */
 export type ChangeUsers = (
   change: (users: readonly UserRecord[]) => readonly UserRecord[],
 ) => Promise<ChangeOutcome>;
@@ -64,7 +64,7 @@ export type ChangeUsers = (
 export interface AccessParts {
   readonly catalog: CommandCatalog;
   readonly passwords: Passwords;
-  /** Without a user `default` in them everybody may do everything. */
+  /** If these settings define no user `default`, every client has full access. */
   readonly settings: UserSettings;
   readonly source: UserSettingsSource;
   readonly clock: Pick<Clock, 'monotonicMs' | 'wallMs' | 'after'>;
@@ -72,14 +72,14 @@ export interface AccessParts {
   readonly changeUsers: ChangeUsers;
 }
 
-/** All users of a cluster, as words, take at most so much: each topology carries them. */
+/** Maximum total size of the names and rules of all users, because every topology carries them. */
 const RULES_BYTES_MAX = 256 * 1024;
 
-/** The pause before a change of the settings is proposed to the cluster again. */
+/** Delay before a change of the settings is proposed to the cluster again. */
 const RETRY_MS = 1_000;
 
 export class AccessControl {
-  /** Of those who have not logged in while the user `default` needs a password. */
+  /** The account of unauthenticated clients while the user `default` requires a password. */
   readonly nobody: Account;
   readonly denials: AccessLog;
   readonly passwords: Passwords;
@@ -91,10 +91,10 @@ export class AccessControl {
   #failedLogins = 0;
   #decided: readonly UserRecord[] = [];
   #settings: UserSettings;
-  /** Settles when the proposal ends that carries the changes of the settings. */
+  /** Settles when the in-flight proposal that carries the settings changes has finished. */
   #publishing: Promise<void> | undefined;
   #retry: Timer | undefined;
-  /** Why the cluster has not learned of the settings, as it was last logged. */
+  /** The last logged reason why the settings could not be published to the cluster. */
   #publishError: string | undefined;
 
   constructor(parts: AccessParts) {
@@ -107,7 +107,7 @@ export class AccessControl {
     this.follow([]);
   }
 
-  /** Takes the users that the cluster has decided. */
+  /** Applies the users that the cluster has agreed on. */
   follow(decided: readonly UserRecord[]): void {
     this.#decided = decided;
     const users = usersOf(this.#settings, decided);
@@ -129,7 +129,7 @@ export class AccessControl {
     else Object.assign(known, account);
   }
 
-  /** Users from the settings about which the cluster has decided something else. */
+  /** Names of users from the settings whose definition the cluster has overridden. */
   get overruled(): string[] {
     const { users, changes } = this.#settings;
     const records = new Map(
@@ -146,8 +146,8 @@ export class AccessControl {
   }
 
   /**
-   * Reads the settings again and makes them the latest change of their users (ACL LOAD). Rejects
-   * with BAD_OPTION; then nothing has changed.
+   * Reloads the settings and makes them the latest change to the users that they define (ACL LOAD).
+   * Rejects with BAD_OPTION, in which case nothing has changed.
    */
   async reload(): Promise<ChangeOutcome> {
     const { source, catalog } = this.#parts;
@@ -165,8 +165,8 @@ export class AccessControl {
   }
 
   /**
-   * Tells the cluster what has changed in the settings, and saves them. If that fails, it is
-   * tried again until it succeeds. Call it when the node is open.
+   * Publishes the settings changes to the cluster and saves the settings. Retries until it
+   * succeeds. Call it once the node is open.
    */
   async publishSettings(): Promise<void> {
     let why: string | undefined;
@@ -191,7 +191,7 @@ export class AccessControl {
     this.#retry = this.#parts.clock.after(RETRY_MS, () => void this.publishSettings());
   }
 
-  /** Changes of the settings go first, so that they do not overwrite `change` afterwards. */
+  /** Pending settings changes are proposed first, so that they cannot overwrite `change` later. */
   async #changeUsers(change: Parameters<ChangeUsers>[0]): Promise<ChangeOutcome> {
     while (this.#publishing !== undefined) await this.#publishing;
     const outcome = this.#propose(change);
@@ -220,13 +220,13 @@ export class AccessControl {
     const records = users.map(toRecord);
     this.#settings = { users, saved: records, changes: [] };
     this.follow(this.#decided);
-    // After a failure the next start takes the same changes for new ones, and applies them again.
+    // If saving fails, the next start treats the same changes as new and applies them again.
     await this.#parts.source.save(records).catch((error) => {
       this.#parts.log.warn('users of the settings not saved', { why: messageOf(error) });
     });
   }
 
-  /** All users, in the order of their names. */
+  /** All users, sorted by name. */
   get users(): User[] {
     const names = [...this.#accounts.keys()].sort();
     return names.flatMap((name) => this.#accounts.get(name)?.user ?? []);
@@ -236,7 +236,7 @@ export class AccessControl {
     return this.#accounts.get(name)?.user;
   }
 
-  /** The names of the users that have this token (see Passwords), `default` first. */
+  /** Returns the names of the users that have this token (see Passwords), `default` first. */
   ownersOf(token: string): string[] {
     const hash = tokenHash(token);
     const owners = this.users.filter(({ isOn, secrets }) => isOn && secrets.includes(hash));
@@ -254,20 +254,21 @@ export class AccessControl {
     return account?.user?.isOn && account.user.isOpen ? account : this.nobody;
   }
 
-  /** Number of logins that were refused since the start, for whatever reason. */
+  /** Number of logins rejected since startup, for any reason. */
   get failedLogins(): number {
     return this.#failedLogins;
   }
 
-  /** Whether the user `default` takes any password, as in a Redis without one. */
+  /** Whether the user `default` accepts any password, as in a Redis server without a password. */
   get isOpen(): boolean {
     return this.#accounts.get(DEFAULT_USER)?.user?.isOpen === true;
   }
 
   /**
-   * The account for the first of `candidates` that is right: an HTTP header can be read in several
-   * ways, which together count as one attempt. Undefined if each has a wrong password, or a user
-   * that is off or does not exist. Rejects with OVERLOADED if too many try at the same time.
+   * Returns the account of the first valid entry in `candidates`. An HTTP header can be parsed in
+   * several ways, which together count as one attempt. Returns undefined if every candidate has a
+   * wrong password or names a disabled or unknown user. Rejects with OVERLOADED if there are too
+   * many concurrent attempts.
    */
   login(
     candidates: readonly [Credentials, ...Credentials[]],
@@ -296,7 +297,7 @@ export class AccessControl {
     if (waitMs > 0) await new Promise<void>((resolve) => clock.after(waitMs, resolve));
     for (const { name, password } of candidates) {
       const secret = await this.passwords.matching(password, this.userCalled(name)?.secrets ?? []);
-      // The user may have changed meanwhile.
+      // The user may have changed during the password check.
       const account = this.#accounts.get(name);
       const { isOn = false, secrets = [] } = account?.user ?? {};
       if (isOn && secret !== undefined && secrets.includes(secret)) return account;
@@ -306,14 +307,14 @@ export class AccessControl {
     const [{ name }] = candidates;
     const client = visitor.describe();
     this.denials.add({ reason: 'auth', context: 'toplevel', object: visitor.way, name, client });
-    // A name that nobody has may be a password that was typed in the wrong place.
+    // An unknown user name is not logged, because it may be a password typed into the wrong field.
     const user = this.#accounts.has(name) ? printable(name) : undefined;
     log.warn('login failed', { user, from: visitor.client, way: visitor.way, failures });
     return undefined;
   }
 
   /**
-   * Changes a user on all nodes, or creates it; `words` are those of ACL SETUSER. Rejects with
+   * Changes or creates a user on all nodes; `words` are the rules of ACL SETUSER. Rejects with
    * RuleError or OVERLOADED.
    */
   async setUser(name: string, words: readonly string[]): Promise<ChangeOutcome> {
@@ -333,7 +334,7 @@ export class AccessControl {
     return await this.#changeUsers((decided) => users.map(toRecord).reduce(withRecord, decided));
   }
 
-  /** Whether the user is as the password-file or the acl-file of this node defines it. */
+  /** Whether the user's current definition comes from this node's password-file or acl-file. */
   isConfigured(name: string): boolean {
     return (
       this.#settings.users.some((user) => user.name === name) && !this.overruled.includes(name)
@@ -347,7 +348,7 @@ export class AccessControl {
     });
   }
 
-  /** Writes an administrative act to the log: who did it, from where, and what it was. */
+  /** Logs an administrative action with the user and the client address. */
   noteAct({ account, remoteAddress }: Actor, what: string): void {
     const user = printable(account.name);
     this.#parts.log.info('admin act', { user, from: remoteAddress, what: printable(what) });
@@ -363,7 +364,7 @@ function withRecord(records: readonly UserRecord[], record: UserRecord): readonl
   return index < 0 ? [...records, record] : records.with(index, record);
 }
 
-/** Throws BAD_OPTION. */
+/** Returns `records` if they fit the size limit; otherwise throws BAD_OPTION. */
 function withinLimit(records: readonly UserRecord[]): readonly UserRecord[] {
   const bytes = records.reduce((sum, { name, rules = '' }) => sum + name.length + rules.length, 0);
   if (bytes <= RULES_BYTES_MAX) return records;

@@ -1,4 +1,4 @@
-// The latest failed logins and denied commands of this node, as ACL LOG answers them.
+// The most recent failed logins and denied commands on this node, as returned by ACL LOG.
 
 import type { Clock } from '../../host/host.ts';
 
@@ -6,10 +6,10 @@ import type { Clock } from '../../host/host.ts';
 export type DeniedIn = 'toplevel' | 'multi' | 'lua';
 
 export interface Denied {
-  /** What was not allowed. */
+  /** The kind of access that was denied. */
   readonly reason: 'auth' | 'command' | 'database' | 'key' | 'channel';
   readonly context: DeniedIn;
-  /** The command, the key, or the way of the login. */
+  /** The denied command or key, or the login method. */
   readonly object: string;
   /** Name of the user. */
   readonly name: string;
@@ -20,7 +20,7 @@ export interface Denied {
 export interface AccessLogEntry extends Denied {
   readonly id: number;
   readonly count: number;
-  /** Unix times in milliseconds. */
+  /** Creation and update times are Unix times in milliseconds. */
   readonly createdAtMs: number;
   readonly updatedAtMs: number;
   /** The time since the latest occurrence. */
@@ -32,18 +32,18 @@ interface Entry extends Omit<AccessLogEntry, 'ageSeconds'> {
   readonly latestMs: number;
 }
 
-/** The default of Redis (acllog-max-len). */
+/** Maximum number of entries; the Redis default for acllog-max-len. */
 const ENTRIES_MAX = 128;
-/** As in Redis: what happens again within this time is counted in one entry. */
+/** As in Redis, repeated denials within this interval are counted in one entry. */
 const SAME_MS = 60_000;
-/** An entry keeps so much of a key, a channel or a user name. */
+/** Maximum number of bytes of a key, channel or user name that an entry stores. */
 const NAME_BYTES_MAX = 1_024;
 const SAME_FIELDS = ['reason', 'context', 'object', 'name'] as const;
 
 export class AccessLog {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   #nextId = 0;
-  /** The latest first. */
+  /** The entries, newest first. */
   #entries: readonly Entry[] = [];
 
   constructor(clock: Pick<Clock, 'monotonicMs' | 'wallMs'>) {
@@ -76,7 +76,7 @@ export class AccessLog {
   }
 }
 
-/** A copy, because a part of a string keeps the whole string in memory. */
+/** Truncates and copies the string, because a substring would keep the whole string in memory. */
 function shorten(byteString: string): string {
   return Buffer.from(byteString.slice(0, NAME_BYTES_MAX), 'latin1').toString('latin1');
 }

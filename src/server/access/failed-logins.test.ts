@@ -2,7 +2,7 @@ import { equal, ok } from 'node:assert/strict';
 import { it } from 'node:test';
 import { FailedLogins } from './failed-logins.ts';
 
-it('who guesses passwords waits longer and longer; others do not wait', () => {
+it('an address that guesses passwords waits ever longer; other addresses do not wait', () => {
   const failed = new FailedLogins();
   let nowMs = 0;
   for (let tries = 0; tries < 100; tries++) {
@@ -13,7 +13,7 @@ it('who guesses passwords waits longer and longer; others do not wait', () => {
   equal(failed.turnOf('10.0.0.2', nowMs), 0);
 });
 
-it('many at once from one address wait in turn, until too many do', () => {
+it('concurrent logins from one address are queued until the queue is too long', () => {
   const failed = new FailedLogins();
   for (let tries = 0; tries < 20; tries++) failed.add('10.0.0.1', 0);
   const waits = Array.from({ length: 8 }, () => failed.turnOf('10.0.0.1', 0));

@@ -1,21 +1,21 @@
-// Slows down who guesses passwords. After some failed logins from an address, the next passwords
-// from there are checked one after the other with pauses between them. Others do not wait, and
-// neither do those whose password has matched before (passwords.ts).
+// Throttles password guessing. After several failed logins from an address, further passwords from
+// that address are checked one at a time, with pauses between them. Other addresses are not
+// delayed, and neither are clients whose password has matched before (passwords.ts).
 
 const FREE_FAILURES = 5;
 const PAUSE_MS_MIN = 100;
 const PAUSE_MS_MAX = 2_000;
-/** A client that waits longer has given up. */
+/** Maximum wait for a password check. A client would have given up after a longer wait. */
 const WAIT_MS_MAX = 8_000;
-/** An address without a failed login for so long is forgotten. */
+/** An address is forgotten after this long without a failed login. */
 const FORGET_MS = 60_000;
-/** Beyond it the oldest is forgotten. */
+/** Maximum number of tracked addresses. Beyond it, the oldest address is evicted. */
 const ADDRESSES_MAX = 10_000;
 
 interface Failures {
   count: number;
   latestMs: number;
-  /** When the next password from there may be checked. */
+  /** The earliest time at which the next password from this address may be checked. */
   nextMs: number;
 }
 
@@ -23,8 +23,8 @@ export class FailedLogins {
   readonly #byAddress = new Map<string, Failures>();
 
   /**
-   * How long a password from this address must wait for its check, which is its turn then;
-   * undefined if too many wait.
+   * Reserves the next password check for this address and returns how long to wait for it. Returns
+   * undefined if too many checks are already queued.
    */
   turnOf(address: string, nowMs: number): number | undefined {
     const failures = this.#byAddress.get(address);
@@ -40,12 +40,12 @@ export class FailedLogins {
     return waitMs;
   }
 
-  /** Counts a failed login; answers how many there were from this address. */
+  /** Records a failed login and returns the number of failures from this address. */
   add(address: string, nowMs: number): number {
     const failures = this.#byAddress.get(address) ?? { count: 0, latestMs: 0, nextMs: 0 };
     failures.count += 1;
     failures.latestMs = nowMs;
-    // Deleted and set again, so that the map is in the order of the latest failures.
+    // Reinserting the entry keeps the map ordered by most recent failure.
     this.#byAddress.delete(address);
     this.#byAddress.set(address, failures);
     const [oldest] = this.#byAddress.keys();

@@ -1,39 +1,43 @@
-// Passwords, as hashes that are slow to guess: scrypt for those that people choose, and SHA-256 for
+// Password hashing that resists guessing: scrypt for passwords that people choose, and SHA-256 for
 // long random tokens, which clients hash themselves (`#2bb8…`, as in Redis).
 //
 //   scrypt:14:8:5:<salt>:<hash>     log2 N, r, p; salt and hash as base64url
 //
-// scrypt runs on other threads, for few passwords at a time: each takes 16 MiB and a fifth of a
-// second of one core. What matched once is remembered by a digest with a key of this process, so a
-// client that connects again costs nothing.
+// scrypt runs on the thread pool, for only a few passwords at a time, because each hash takes 16
+// MiB and a fifth of a second of one core. A password that has matched once is cached as a digest
+// under a per-process key, so reconnecting is cheap.
 
 import { createHash, createHmac, randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
 import { noSuchPassword, RuleError } from '../../access/user-rules.ts';
 import { KvorumError } from '../../base/errors.ts';
 
-/** The parameters that OWASP gives for 16 MiB. */
+/** The scrypt parameters that OWASP recommends for 16 MiB. */
 const COST = { log2N: 14, r: 8, p: 5 };
 const SALT_BYTES = 16;
 const HASH_BYTES = 32;
-/** Each occupies one of the four threads that also read files. */
+/**
+ * Maximum number of concurrent hashes. Each occupies one of the four threads that also do file I/O.
+ */
 const AT_ONCE_MAX = 2;
-/** A fifth of a second each: who comes later would wait longer than a login may take. */
+/** Maximum number of queued hashes. At 0.2 s each, a longer queue would make logins time out. */
 const WAITING_MAX = 50;
 const REMEMBERED_MAX = 10_000;
-/** Each password in a rule takes a slow hash, for which logins have to wait. */
+/** Maximum number of password rules per command. Each needs a slow hash, which delays logins. */
 const PASSWORD_RULES_MAX = 100;
 
 export class Passwords {
   readonly #key = randomBytes(32);
-  /** Digests of a secret with the password that matched it. */
+  /** Digests of the (secret, password) pairs that have matched. */
   readonly #matched = new Set<string>();
   readonly #checks = new Map<string, Promise<boolean>>();
   readonly #waiting: (() => void)[] = [];
   #running = 0;
-  /** Compared for users that do not exist, so that nobody can tell them by the time it takes. */
+  /**
+   * A dummy secret that is checked for unknown users, so that timing does not reveal which exist.
+   */
   readonly #nobody = secretText(COST, randomBytes(SALT_BYTES), randomBytes(HASH_BYTES));
 
-  /** The secret for a password. Rejects with OVERLOADED. */
+  /** Hashes a password into a secret that can be stored. Rejects with OVERLOADED. */
   async secretFor(password: string): Promise<string> {
     const salt = randomBytes(SALT_BYTES);
     const hash = await this.#inTurn(() => derived(password, salt, COST));
@@ -42,7 +46,7 @@ export class Passwords {
     return secret;
   }
 
-  /** Whether the password is known to match one of the secrets, without much work. */
+  /** Returns whether the password is known to match one of the secrets, without running scrypt. */
   isKnown(password: string, secrets: readonly string[]): boolean {
     return secrets.some((secret) => {
       if (secret.startsWith('scrypt:')) return this.#matched.has(this.#digest(password, secret));
@@ -50,7 +54,7 @@ export class Passwords {
     });
   }
 
-  /** The secret that the password matches; undefined if there is none. Rejects with OVERLOADED. */
+  /** Returns the secret that the password matches, or undefined. Rejects with OVERLOADED. */
   async matching(password: string, secrets: readonly string[]): Promise<string | undefined> {
     for (const secret of secrets.length === 0 ? [this.#nobody] : secrets) {
       if (this.isKnown(password, [secret])) return secret;
@@ -59,7 +63,7 @@ export class Passwords {
     return undefined;
   }
 
-  /** Many clients with the same password, as after a restart, wait for one check. */
+  /** Concurrent logins with the same password, as after a restart, share a single check. */
   #check(password: string, secret: string): Promise<boolean> {
     const digest = this.#digest(password, secret);
     const known = this.#checks.get(digest);
@@ -109,9 +113,9 @@ export class Passwords {
 }
 
 /**
- * The rules with hashes in place of the passwords of `>password` and `<password`. A password that
- * matches one of `secrets` keeps that hash, so repeating a rule changes nothing. Rejects with
- * RuleError or OVERLOADED.
+ * Returns the rules with the passwords in `>password` and `<password` replaced by hashes. A
+ * password that matches one of `secrets` keeps that hash, so repeating a rule changes nothing.
+ * Rejects with RuleError or OVERLOADED.
  */
 export async function hashPasswordRules(
   words: readonly string[],
@@ -139,7 +143,7 @@ export async function hashPasswordRules(
     hashes.set(password, hash);
     hashed.push(`${word.startsWith('>') ? '#' : '!'}${hash}`);
     if (word.startsWith('>') || isRepeated) continue;
-    // A password can have several hashes, with other salts or as a token. None may remain.
+    // A password can have several hashes (with different salts, or as a token). Remove them all.
     for (const other of secrets.filter((secret) => secret !== hash)) {
       if ((await passwords.matching(password, [other])) !== undefined) hashed.push(`!${other}`);
     }
@@ -147,7 +151,7 @@ export async function hashPasswordRules(
   return hashed;
 }
 
-/** The hash of a long random password, as in `#2bb8…`. */
+/** Returns the hash of a long random password, as in `#2bb8…`. */
 export function tokenHash(token: string): string {
   return createHash('sha256').update(token, 'latin1').digest('hex');
 }

@@ -1,4 +1,4 @@
-// Users for tests, on a cluster of one node that agrees with everything.
+// Access control for tests, backed by a fake one-node cluster that accepts every change.
 
 import type { User, UserRecord } from '../../access/user.ts';
 import type { Clock, Log } from '../../host/host.ts';

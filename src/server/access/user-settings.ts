@@ -1,33 +1,35 @@
-// The users in the settings of a node, and the changes of those settings that the cluster has yet
-// to learn. access/user-precedence.ts explains the rule.
+// The users in a node's settings, and the changes to those settings that have not yet been
+// published to the cluster. access/user-precedence.ts explains the precedence rule.
 
 import type { User, UserRecord } from '../../access/user.ts';
 import { changedSettings, toRecord } from '../../access/user-precedence.ts';
 
 export interface UserSettingsSource {
-  /** Whether the node has an ACL file or a password file, which it can read again. */
+  /** Whether the node has an ACL file or a password file that it can reload. */
   readonly hasFiles: boolean;
   /**
    * Reads the settings. A password that matches a hash of the same user in `known` keeps that hash,
    * so an unchanged user has the same rules as before. Rejects with BAD_OPTION.
    */
   read(known: readonly UserRecord[]): Promise<readonly User[]>;
-  /** Throws BAD_OPTION if clients of this node must not come in without a password. */
+  /** Throws BAD_OPTION if this node must not accept clients without a password. */
   refuseOpenAccess(): void;
   /** Stores the users for the comparison at the next start. */
   save(users: readonly UserRecord[]): Promise<void>;
 }
 
-/** One reading of the settings. */
+/** A snapshot of the user settings. */
 export interface UserSettings {
   readonly users: readonly User[];
-  /** The users of the last reading that the cluster has learned; undefined if there was none. */
+  /**
+   * The users of the last snapshot that was published to the cluster; undefined if there was none.
+   */
   readonly saved: readonly UserRecord[] | undefined;
-  /** What must overwrite the records of the cluster. It applies on this node at once. */
+  /** Records that must overwrite the cluster's records. They apply on this node immediately. */
   readonly changes: readonly UserRecord[];
 }
 
-/** Settings that never change and are not stored, for servers without a data directory. */
+/** Returns settings that never change and are not stored, for servers without a data directory. */
 export function fixedSettings(users: readonly User[]) {
   const source: UserSettingsSource = {
     hasFiles: false,
@@ -38,7 +40,7 @@ export function fixedSettings(users: readonly User[]) {
   return { settings: settingsAtStart(users, undefined), source };
 }
 
-/** The settings at a start: only what differs from the previous start counts as a change. */
+/** Returns the settings at startup. Only differences from the previous start count as changes. */
 export function settingsAtStart(
   users: readonly User[],
   saved: readonly UserRecord[] | undefined,
@@ -47,7 +49,7 @@ export function settingsAtStart(
   return { users, saved, changes };
 }
 
-/** The settings after ACL LOAD: every user in them counts as changed, as does a removed user. */
+/** Returns the settings after ACL LOAD. Every listed or removed user counts as changed. */
 export function reloadedSettings(users: readonly User[], before: UserSettings): UserSettings {
   const known = [...(before.saved ?? []), ...before.users].map(({ name }) => ({ name }));
   return { users, saved: before.saved, changes: changedSettings(known, users.map(toRecord)) };

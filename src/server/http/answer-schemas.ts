@@ -1,6 +1,5 @@
-// Schemas of the answers about a node and its cluster, and of all errors, for the OpenAPI document.
-// The types themselves are defined elsewhere; `satisfies Described<…>` ensures that no field is
-// missing.
+// Schemas of the node and cluster responses, and of all errors, for the OpenAPI document. The types
+// themselves are defined elsewhere; `satisfies Described<…>` ensures that no field is missing.
 
 import Type from 'typebox';
 import {
@@ -32,7 +31,7 @@ const RETRY_AFTER = { 'Retry-After': Type.String({ description: 'Seconds.' }) };
 /** The description of a status code at a route, with its headers if it has any. */
 type ResponseText = string | { readonly description: string; readonly headers: object };
 
-/** The error responses of a route: `meanings` are its own, in addition to those of every route. */
+/** Returns a route's error responses: its own `meanings` plus the errors common to all routes. */
 export function problems(meanings: Readonly<Record<number, ResponseText>> = {}): Answers {
   const all: Record<string, ResponseText> = {
     400: 'A parameter or header is misspelt or malformed; `fix` says which.',
@@ -51,7 +50,7 @@ export function problems(meanings: Readonly<Record<number, ResponseText>> = {}):
   return Object.fromEntries(answers);
 }
 
-/** A schema for every field of an answer. */
+/** A schema for every field of a response. */
 export type Described<Answer> = Readonly<Record<keyof Answer, Type.TSchema>>;
 
 const Extent = Type.Enum([...EXTENTS]);
@@ -167,6 +166,6 @@ export const StatusAnswer = Type.Object({
 } satisfies Described<StatusPage>);
 
 /**
- * For routes whose answers may have more fields than their schema: they are serialized unchanged.
+ * Route options that serialize a response unchanged, even if it has more fields than its schema.
  */
 export const AS_IT_IS = { serializerCompiler: () => (answer: unknown) => JSON.stringify(answer) };

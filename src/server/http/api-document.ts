@@ -1,7 +1,7 @@
-// The description of the HTTP API, generated from the schemas that validate requests and serialize
-// answers: as OpenAPI 3.1 for programs, and as a page for people. The page needs no scripts and no
-// external files, so it works behind any firewall and in any browser. An existing viewer would make
-// the package several times as large.
+// The HTTP API reference, generated from the schemas that validate requests and serialize
+// responses: as OpenAPI 3.1 for programs, and as an HTML page for people. The page needs no scripts
+// and no external files, so it works behind any firewall and in any browser. An existing viewer
+// would make the package several times as large.
 
 import swagger from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
@@ -15,7 +15,7 @@ const ABOUT =
 
 const PAGE_POLICY = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
 
-/** In the order of the page. */
+/** The route groups, in the order in which the page shows them. */
 const TAGS = [
   { name: 'keys', description: 'Values, and what is known of them.' },
   { name: 'keyspaces', description: 'What is promised of the keys in each.' },
@@ -26,7 +26,7 @@ const TAGS = [
   { name: 'backup', description: 'What `kvorum backup` and `kvorum restore` ask for.' },
 ];
 
-/** Call it before the routes are added that the document describes. */
+/** Starts collecting routes for the OpenAPI document. Call it before the routes are added. */
 export async function collectRoutes(app: FastifyInstance): Promise<void> {
   app.addSchema(ProblemAnswer);
   await app.register(swagger, {
@@ -90,7 +90,7 @@ interface Answer {
 
 type Content = Readonly<Record<string, { readonly schema: Schema }>>;
 
-/** The part of JSON Schema that our answers use. */
+/** The subset of JSON Schema that our responses use. */
 interface Schema {
   readonly $ref?: string;
   readonly type?: string;
@@ -212,7 +212,7 @@ function contentHtml(content: Content): string {
   return types.join('');
 }
 
-/** The fields of an object or of the objects in a list; empty if there are none. */
+/** Renders the fields of an object, or of the objects in a list; empty if there are no fields. */
 function schemaHtml(schema: Schema): string {
   const { properties, items, patternProperties = {}, required = [] } = schema;
   const inner = items ?? Object.values(patternProperties)[0];

@@ -1,7 +1,7 @@
-// Routes behind `kvorum backup` and `kvorum restore`. A backup asks for the digests of all slots,
-// then for the slots that have changed, page by page. A page is read from a quorum and belongs to
-// no session, so any node can answer the next one. A restore sends pages back.
-// docs/disk-format.md describes their bytes.
+// Routes behind `kvorum backup` and `kvorum restore`. A backup requests the digests of all slots,
+// then the changed slots, page by page. A page is read from a quorum and belongs to no session, so
+// any node can serve the next page. A restore sends the pages back. docs/disk-format.md describes
+// the page format.
 
 import type { FastifyInstance } from 'fastify';
 import Type, { type Static } from 'typebox';
@@ -15,7 +15,9 @@ import { badRequest, notReady, ProblemError } from './problem.ts';
 
 const SLOT_MAX = 16_383;
 const TAGS = ['backup'];
-/** A page has 1 MiB and one more object, which may have many siblings. */
+/**
+ * Maximum request body size. A page holds 1 MiB plus one more object, which may have many siblings.
+ */
 const BODY_BYTES_MAX = 64 * 1024 * 1024;
 const FAILURES = { 404: 'There is no such keyspace.' };
 
@@ -153,7 +155,7 @@ function slotsIn(text: string): Slot[] {
   return slots;
 }
 
-/** The slot, and after a dot the last key that was told of it, as base64url. */
+/** Formats a position as the slot, a dot, and the slot's last returned key in base64url. */
 function positionText({ slot, after }: CopyPosition): string {
   return after === undefined ? String(slot) : `${slot}.${after.toString('base64url')}`;
 }

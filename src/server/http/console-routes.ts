@@ -1,7 +1,7 @@
-// The console (src/console/): the page at / and the files that it loads.
+// Serves the console (src/console/): the page at / and the files that it loads.
 //
-// The package has the scripts as one file of JavaScript. In a checkout they are read as they are,
-// without their types, and the packages that they import from node_modules.
+// The published package bundles the scripts into one JavaScript file. In a checkout, the sources
+// are served with their types stripped, and the packages that they import come from node_modules.
 
 import { readFile } from 'node:fs/promises';
 import { stripTypeScriptTypes } from 'node:module';
@@ -15,10 +15,10 @@ const PAGE = new URL('../../console/console.html', import.meta.url);
 const STYLE = new URL('../../console/console.css', import.meta.url);
 const SCRIPT = new URL('../../console/console.ts', import.meta.url);
 
-/** Where the page is told which nodes it may ask. */
+/** The placeholder through which the page receives the addresses of the nodes that it may query. */
 const NODES = '<meta name="nodes" content="">';
 
-/** The packages that the scripts import, as the browser finds them. */
+/** Maps each package that the scripts import to the file name under which the browser loads it. */
 const PACKAGES: ReadonlyMap<string, string> = new Map([
   ['preact', 'preact.js'],
   ['preact/hooks', 'preact-hooks.js'],
@@ -73,7 +73,7 @@ function asBrowserModule(code: string): string {
   });
 }
 
-/** Node.js warns that this is experimental, which is of no use to whoever reads the log. */
+/** Strips types and suppresses Node's experimental-feature warning, which would clutter the log. */
 function withoutTypes(source: string): string {
   const { emitWarning } = process;
   process.emitWarning = () => {};
@@ -95,7 +95,9 @@ async function send(
   return reply.header('content-encoding', 'gzip').send(await promisify(gzip)(text));
 }
 
-/** The page runs its own scripts only, and talks to the nodes of this cluster only. */
+/**
+ * Returns a CSP that lets the page run only its own scripts and contact only this cluster's nodes.
+ */
 function securityPolicy(view: NodeView): string {
   const nodes = httpAddresses(view).filter((address) => !address.startsWith('['));
   return [
@@ -110,10 +112,15 @@ function securityPolicy(view: NodeView): string {
   ].join('; ');
 }
 
-/** Those with other characters cannot be called, and would say something else in the page. */
+/**
+ * Valid address characters. Other addresses are unreachable and could inject markup into the page.
+ */
 const ADDRESS = /^[\w.:[\]-]+$/;
 
-/** The addresses that serve this console. Another server may have taken that of a former member. */
+/**
+ * Returns the addresses that serve this console. Former members are excluded, because another
+ * server may have taken over their addresses.
+ */
 export function httpAddresses(view: NodeView): readonly string[] {
   const { members = [] } = view.running()?.cluster.status() ?? {};
   return members

@@ -9,7 +9,7 @@ const CHROME = 'Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like 
 const FIREFOX = 'Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0';
 const POWERSHELL = 'Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0; en-US) PowerShell/7.4';
 
-/** The verdicts on a read of a key, a read of the status, and a POST. */
+/** Returns the verdicts for a key read, a status read and a POST. */
 function verdicts(sent: IncomingHttpHeaders): string[] {
   const headers = { host: 'db:8001', ...sent };
   const requests = [
@@ -48,7 +48,7 @@ test('the console of another member gets CORS', () => {
   }
 });
 
-test('other pages are refused', () => {
+test('other pages are rejected', () => {
   for (const headers of [
     { origin: 'https://evil.example' },
     { origin: 'null' },
@@ -63,7 +63,7 @@ test('other pages are refused', () => {
   }
 });
 
-test('links, prefetches and browsers that name no origin reach no keys and change nothing', () => {
+test('links, prefetches and browsers without Origin can neither read keys nor write', () => {
   for (const headers of [
     { 'sec-fetch-site': 'cross-site', 'sec-fetch-dest': 'document' },
     { 'sec-fetch-site': 'none', 'sec-fetch-dest': 'document', 'sec-purpose': 'prefetch' },

@@ -1,8 +1,8 @@
-// Keeps web pages of other origins away from a node. Any page that an operator visits can make the
+// Blocks requests from web pages of other origins. Any page that an operator visits can make the
 // browser send requests to a node that needs no password. CORS only hides the body of a response:
 // the page could still run a value as a script, measure it as an image, or tell 200 from 404 by the
-// events of an element. So such a request is refused before a key is looked up, and the response is
-// the same for every key.
+// events of an element. So such a request is rejected before a key is looked up, and the response
+// is the same for every key.
 //
 //   evidence in the request                         sent by                     result
 //   Sec-Fetch-Site: same-origin, X-Requested-With   this node's console         served
@@ -17,8 +17,8 @@
 // page cannot set any of these headers without a CORS preflight, which is refused. http-app.ts
 // prevents DNS rebinding, by which a page would become same-origin.
 //
-// A browser names the Origin when the console loads its own script, and behind a proxy that differs
-// from the Host. So the script is served to any Origin, without CORS.
+// A browser sends Origin when the console loads its own script, and behind a proxy the Origin
+// differs from the Host. So the script is served to any Origin, without CORS.
 
 import type { IncomingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply } from 'fastify';
@@ -26,7 +26,9 @@ import { httpAddresses, SCRIPT_ROUTE } from './console-routes.ts';
 import type { NodeView } from './node-view.ts';
 import { ProblemError } from './problem.ts';
 
-/** A second line of defence, and the reason why a stored value never runs as a page. */
+/**
+ * These headers are a second line of defence, and they keep a stored value from running as a page.
+ */
 const ISOLATION_HEADERS = {
   'content-security-policy': "default-src 'none'; frame-ancestors 'none'",
   'cross-origin-opener-policy': 'same-origin',
@@ -46,15 +48,17 @@ const KEY_ROUTE = /^\/(?:redis|v1\/keyspaces\/:keyspace\/|v1\/hot-keys)/;
 
 export interface RequestEvidence {
   readonly method: string;
-  /** The pattern of the route, which unlike the URL has one spelling; undefined if none matches. */
+  /**
+   * The route pattern, which unlike the URL has a single spelling; undefined if no route matches.
+   */
   readonly route: string | undefined;
   readonly headers: IncomingHttpHeaders;
 }
 
-/** `console`: a page of this cluster, which needs CORS headers. */
+/** The verdict `console` means a page served by this cluster, which needs CORS headers. */
 export type OriginVerdict = 'served' | 'console' | 'refused';
 
-/** Applies to all routes. `app` must have checked the Host header before. */
+/** Adds the origin check to all routes. `app` must already have checked the Host header. */
 export function guardOrigins(app: FastifyInstance, view: NodeView): void {
   const members = () => httpAddresses(view);
   app.addHook('onRequest', async ({ method, headers, routeOptions }, reply) => {
@@ -65,7 +69,7 @@ export function guardOrigins(app: FastifyInstance, view: NodeView): void {
   });
 }
 
-/** Decides by the table above. `members` returns the HTTP addresses of the cluster's members. */
+/** Applies the table in the file header. `members` returns the HTTP addresses of all members. */
 export function judgeOrigin(
   { method, route = '', headers }: RequestEvidence,
   members: () => readonly string[],
@@ -79,7 +83,7 @@ export function judgeOrigin(
     if (isOurs) return 'console';
     return method === 'GET' && route === SCRIPT_ROUTE ? 'served' : 'refused';
   }
-  // A prefetch that a page asked for also says `none`.
+  // A prefetch triggered by a page also sends `Sec-Fetch-Site: none`.
   if (site === 'none' && headers['sec-purpose'] === undefined) return 'served';
   const isHarmless = (method === 'GET' || method === 'HEAD') && !KEY_ROUTE.test(route);
   if (site !== undefined) {

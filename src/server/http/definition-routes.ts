@@ -1,5 +1,5 @@
-// The users and function libraries of the cluster, as `kvorum backup` saves them and `kvorum
-// restore` brings them back. Names, rules and code are byte strings: one character for each byte.
+// Routes through which `kvorum backup` saves and `kvorum restore` restores the cluster's users and
+// function libraries. Names, rules and code are byte strings, with one character per byte.
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import Type, { type Static } from 'typebox';
@@ -19,7 +19,7 @@ import { accountOf, clientOf } from './route-rights.ts';
 
 const PATH = '/v1/definitions';
 const TAGS = ['backup'];
-/** Users and libraries take 256 KiB each at most, and JSON may spend six characters on a byte. */
+/** Users and libraries take at most 256 KiB each, and JSON may need six characters per byte. */
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
 const Bytes = Type.String({ pattern: '^[\\u0000-\\u00ff]*$' });
@@ -92,7 +92,7 @@ export function addDefinitionRoutes(app: FastifyInstance, view: NodeView): void 
       const wanted = parseDefinitions(request.body);
       const run = (words: readonly Buffer[]) => runCommand(request, view, words);
       const present = view.store.libraries;
-      // Users come last: they may take the rights of the caller away.
+      // Users are restored last, because that may revoke the caller's permissions.
       const libraries = await restoreLibraries(wanted.libraries, present, query.existing, run);
       return { libraries, users: await restoreUsers(wanted.users, access, query.existing) };
     },
@@ -103,7 +103,7 @@ function refuseWhileStarting(view: NodeView): void {
   if (view.running() === undefined) throw new ProblemError(notReady(view.stage()));
 }
 
-/** Throws BAD_REQUEST. */
+/** Parses the request body. Throws BAD_REQUEST if it is invalid. */
 function parseDefinitions(body: unknown): Definitions {
   const fix = `Send what GET ${PATH} has answered.`;
   let parsed: unknown;
@@ -116,19 +116,19 @@ function parseDefinitions(body: unknown): Definitions {
   throw badRequest('the body is not a list of users and a list of libraries', fix);
 }
 
-/** Whether this is the user `default` of a cluster in which nobody has defined it. */
+/** Whether this is the built-in user `default`, which nobody has redefined. */
 function isBuiltIn(user: User): boolean {
   return user.name === DEFAULT_USER && rulesOf(user) === rulesOf(OPEN_USER);
 }
 
-/** Decides on a name that the cluster defines differently. */
+/** Returns the verdict for a name that the cluster defines differently. */
 function judgeConflict(policy: ExistingPolicy): Verdict {
   if (policy === 'replace') return { result: 'written' };
   const why = 'the cluster has another definition';
   return { result: policy === 'keep' ? 'kept' : 'refused', why };
 }
 
-/** Turns what was to be written into refusals, if the change of the cluster failed. */
+/** Changes `written` outcomes to `refused` if the cluster-wide change failed. */
 function settle(outcomes: DefinitionOutcome[], reply: Reply): DefinitionOutcome[] {
   if (!isError(reply)) return outcomes;
   return outcomes.map((each) => {

@@ -1,8 +1,8 @@
 // Metrics of the storage engine.
 //
 // Write amplification is the sum of kvorum_engine_written_bytes_total divided by the bytes that
-// clients wrote, which are its part by="log". Space amplification is table bytes divided by live
-// bytes. Bytes of value files that are not live are garbage.
+// clients wrote (its by="log" series). Space amplification is table bytes divided by live bytes.
+// Value-file bytes that are not live are garbage.
 
 import type { NodeMetrics } from '../../node/metrics.ts';
 import {

@@ -4,7 +4,7 @@ import { foreignHost, OwnNames } from './http-app.ts';
 
 const OWN = new OwnNames(['db1.shop.example', 'Bücher.example.', '*.kvorum.shop.svc', '10.0.0.7']);
 
-test('addresses, names of the cluster and names without a dot are ours', () => {
+test('IP addresses, configured names and names without a dot are accepted', () => {
   const hosts = [
     '127.0.0.1:8001',
     '127.0.0.1',
@@ -25,7 +25,7 @@ test('addresses, names of the cluster and names without a dot are ours', () => {
   }
 });
 
-test('names that others may have registered are not, and the answer says what to set', () => {
+test('names that others could register are rejected, and the error says what to set', () => {
   for (const host of [
     'evil.example:8001',
     'localhost.evil.example',

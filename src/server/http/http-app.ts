@@ -63,9 +63,9 @@ import type { SharedResources } from './response-body.ts';
 import { guardRoutes, READING } from './route-rights.ts';
 import { addTraffic } from './traffic.ts';
 
-/** For requests that need no body. Writes have a limit of their own. */
+/** Maximum body size for requests that need no body. Writes have their own limit. */
 const BODY_BYTES_MAX = 64 * 1024;
-/** Room for a key of 16 KiB with every byte as %XX, and for a context. */
+/** Maximum header size: enough for a 16 KiB key with every byte encoded as %XX, plus a context. */
 const HEADER_BYTES_MAX = 64 * 1024;
 /** A name in DNS has at most 253 characters; a dot and a port may follow. */
 const HOST_CHARACTERS_MAX = 260;
@@ -77,13 +77,13 @@ export interface HttpAppOptions {
   readonly access: AccessControl;
   readonly log: Log;
   readonly metricsPage: () => Promise<MetricsPage>;
-  /** Times within which a request must arrive, in milliseconds. */
+  /** Request and header timeouts, and the interval at which they are checked, in milliseconds. */
   readonly times: {
     readonly requestMs: number;
     readonly headersMs: number;
     readonly checkMs: number;
   };
-  /** Answers input that could not be parsed as a request. */
+  /** Handles input that could not be parsed as a request. */
   readonly onUnreadable: (code: string | undefined, socket: Socket) => void;
 }
 
@@ -100,7 +100,7 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
       maxHeaderSize: HEADER_BYTES_MAX,
     },
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
-    // Refuse misspelt parameters instead of dropping them.
+    // Reject misspelled parameters instead of dropping them.
     ajv: { customOptions: { removeAdditional: false, verbose: true } },
     rewriteUrl: ({ url = '' }) => routableUrl(url),
     schemaErrorFormatter: misfitting,
@@ -113,7 +113,7 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   answerErrors(app, log);
   const methods = methodsByPath(app);
   app.addHook('onRequest', async (request, reply) => {
-    // Every answer may change, so caches must revalidate it.
+    // Every response may change, so caches must revalidate it.
     reply.header('cache-control', 'no-cache');
     const refused = foreignHost(request.headers.host, ownNames);
     if (refused !== undefined) throw refused;
@@ -135,7 +135,7 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   return app;
 }
 
-/** Accepts any Content-Type, or none: a value is bytes. */
+/** Accepts any Content-Type, or none, because values are opaque bytes. */
 function takeAnyBody(app: FastifyInstance, memory: RequestMemory): void {
   // fastify gives a parser only the request, but the body keeps its memory until the reply is sent.
   const replies = new WeakMap<FastifyRequest, FastifyReply>();
@@ -149,7 +149,7 @@ function takeAnyBody(app: FastifyInstance, memory: RequestMemory): void {
   });
 }
 
-/** The methods of each path, filled as routes are added. */
+/** Returns a map from each path to its methods, which fills as routes are added. */
 function methodsByPath(app: FastifyInstance): Map<string, string[]> {
   const methods = new Map<string, string[]>();
   app.addHook('onRoute', ({ url, method, schema }) => {
@@ -189,8 +189,8 @@ function pathOf({ url }: FastifyRequest): string {
 function answerErrors(app: FastifyInstance, log: Log): void {
   app.setErrorHandler((error, request, reply) => {
     const problem = problemOf(error);
-    // fastify closes the connection after an error of a parser. A client that is still sending
-    // would then lose the response.
+    // fastify closes the connection after a parser error. A client that is still sending would then
+    // lose the response.
     reply.removeHeader('connection');
     if (problem.status === 500) {
       // The URL of a Redis command may hold a token, or the arguments of AUTH.
@@ -264,7 +264,7 @@ function addMetrics(app: FastifyInstance, metricsPage: HttpAppOptions['metricsPa
   });
 }
 
-/** The routes that need a running node. */
+/** Adds the routes that need a running node. */
 function addApi(api: FastifyInstance, view: NodeView, shared: SharedResources): void {
   const schema = {
     operationId: 'getStatus',
@@ -298,7 +298,7 @@ function addApi(api: FastifyInstance, view: NodeView, shared: SharedResources): 
 export class OwnNames {
   readonly #names: ReadonlySet<string>;
 
-  /** `*.example.org` accepts every name below it. */
+  /** `*.example.org` accepts every subdomain of example.org. */
   constructor(names: Iterable<string>) {
     this.#names = new Set(Array.from(names, plain));
   }
@@ -311,14 +311,14 @@ export class OwnNames {
 }
 
 /**
- * The error for a request whose Host header is not a name of this node; undefined if it is.
+ * Returns an error if the Host header is not a name of this node, and otherwise undefined.
  *
- * It prevents DNS rebinding: a web page whose name is made to resolve to this node could read and
- * write everything as a page of the same origin, but its requests carry that name as their Host.
+ * The check prevents DNS rebinding: a web page whose name is made to resolve to this node could
+ * read and write everything as a same-origin page, but its requests carry that name as their Host.
  * Valid requests carry an address, a name of the cluster, or a name without a dot (`localhost`, a
- * service of Compose or Kubernetes). Nobody can register a name without a dot, and an attacker who
- * can resolve one in the visitor's network could also resolve the names of nodes. Browsers always
- * send a Host.
+ * Compose or Kubernetes service). Nobody can register a name without a dot, and an attacker who can
+ * resolve one in the visitor's network could also resolve the names of nodes. Browsers always send
+ * a Host.
  */
 export function foreignHost(
   header: string | undefined,
@@ -343,8 +343,8 @@ export function foreignHost(
 }
 
 /**
- * The name as browsers send it: in lower case, with other characters than ASCII encoded. Empty if
- * it is not a name.
+ * Normalizes a host name as browsers do: lower case, with non-ASCII characters in Punycode. Returns
+ * an empty string for an invalid name.
  */
 function plain(name: string): string {
   return domainToASCII(name.replace(/\.$/, ''));

@@ -7,7 +7,7 @@ import { DEFAULT_HTTP_CONNECTION_LIMITS, type HttpConnectionLimits } from './htt
 import { limitConnections } from './http-server.ts';
 import { ProblemError } from './problem.ts';
 
-/** A server with a probe, a route that answers at once, an endless one and a large one. */
+/** Starts a server with a probe and three routes: immediate, never-ending and large. */
 async function startServer(t: TestContext, limits: Partial<HttpConnectionLimits>) {
   const app = fastify({ forceCloseConnections: true });
   app.setErrorHandler((error, _, reply) => {
@@ -65,7 +65,7 @@ test('with too many requests in progress only probes are served', async (t) => {
   match(await get((await open()).client, '/quick'), /^HTTP\/1.1 200/);
 });
 
-test('a client that does not read its response is closed; a quiet stream is not', async (t) => {
+test('a client that does not read its response is dropped; a quiet stream is not', async (t) => {
   const open = await startServer(t, { stalledMs: 300 });
   const stream = await open();
   await get(stream.client, '/stream');

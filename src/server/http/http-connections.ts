@@ -12,7 +12,7 @@ export interface HttpConnectionLimits {
   readonly connectionsMax: number;
   /** Maximum number of connections with a request in progress. Less than `connectionsMax`. */
   readonly activeMax: number;
-  /** Milliseconds for which a client may read nothing of a response that is waiting for it. */
+  /** How long a client may go without reading any of a pending response, in milliseconds. */
   readonly stalledMs: number;
 }
 
@@ -20,7 +20,7 @@ export const DEFAULT_HTTP_CONNECTION_LIMITS: HttpConnectionLimits = {
   // With 10,000 Redis connections this stays below a limit of 16,384 open files.
   connectionsMax: 5_000,
   activeMax: 4_000,
-  // The same as for Redis clients.
+  // Matches the stall timeout for Redis clients.
   stalledMs: 30_000,
 };
 
@@ -31,7 +31,9 @@ export class HttpConnections {
   /** Maps each active connection to its number of unfinished requests. */
   readonly #active = new Map<Socket, number>();
 
-  /** Create it before TLS is added to the server, so that it sees the decrypted sockets. */
+  /**
+   * Create the instance before TLS is added to the server, so that it sees the decrypted sockets.
+   */
   constructor(server: Server, limits: HttpConnectionLimits) {
     this.#limits = limits;
     server.on('connection', (socket) => this.#add(socket));
@@ -39,7 +41,10 @@ export class HttpConnections {
     server.setTimeout(limits.stalledMs, (socket: Socket) => this.#handleSilence(socket));
   }
 
-  /** Whether the latest request exceeds `activeMax`. It must then be refused, or be a probe. */
+  /**
+   * Whether the latest request exceeds `activeMax`. If so, it must be rejected unless it is a
+   * probe.
+   */
   get isOverLimit(): boolean {
     return this.#active.size > this.#limits.activeMax;
   }

@@ -1,5 +1,5 @@
-// The HTTP server in this process, over a store in memory: the forms of Upstash's REST API, and the
-// bounds on the work and memory of a request.
+// Tests the HTTP server in-process over an in-memory store: the request formats of Upstash's REST
+// API, and the limits on the work and memory of a request.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { hash } from 'node:crypto';
@@ -27,7 +27,7 @@ const loggedErrors: unknown[] = [];
 
 before(async () => {
   const store = new TestStore();
-  // Time passes only by commands, a millisecond for each hundred.
+  // The clock advances only with commands, by one millisecond per hundred commands.
   const clock = { ...nodeClock(), monotonicMs: () => (resp?.info.counters.commands ?? 0) / 100 };
   resp = await startTestServer({ store, access, clock });
   const connections = { tls: 0, plain: 0, refused: 0 };
@@ -52,13 +52,13 @@ function request(path: string, body?: unknown, init: RequestInit = {}): Promise<
   });
 }
 
-/** The status and the body. */
+/** Sends a request and returns the response's status and body. */
 async function ask(...args: Parameters<typeof request>): Promise<string> {
   const response = await request(...args);
   return `${response.status} ${await response.text()}`;
 }
 
-/** Sends text over a connection of its own, and reads nothing. */
+/** Sends text over a new connection and does not read the response. */
 async function sendRaw(text: string): Promise<Socket> {
   const socket = connect(splitAddress(http.address));
   await once(socket, 'connect');
@@ -78,14 +78,14 @@ test('PUT is POST, and HEAD is GET without a body', async () => {
   match(await ask('/get/a', undefined, { method: 'DELETE' }), /^405 \{"error":/);
 });
 
-test('an empty body is the empty value, where a value is missing', async () => {
+test('an empty body counts as an empty value if the command needs a value', async () => {
   equal(await ask('/set/empty?NX', ''), '200 {"result":"OK"}');
   equal(await ask('/get/empty', ''), '200 {"result":""}');
   match(await ask('', ''), /^400 \{"error":"ERR expected a command at byte 0/);
   equal(await ask('/pipeline', []), '200 []');
 });
 
-test('the words of a path and the token of a query are bytes', async () => {
+test('path segments and the query token are treated as bytes', async () => {
   equal(await ask('/set/%ff%C3%A9/%FE'), '200 {"result":"OK"}');
   const headers = { 'upstash-encoding': 'base64' };
   equal(await ask('/get/%FF%c3%a9', undefined, { headers }), '200 {"result":"/g=="}');
@@ -97,7 +97,7 @@ test('the words of a path and the token of a query are bytes', async () => {
   deepEqual(await response.json(), { result: 'ann' });
 });
 
-test('Upstash-Response-Format', async () => {
+test('Upstash-Response-Format: resp2 returns raw RESP2 replies', async () => {
   const bytes = Buffer.from([0, 255, 13, 10]);
   equal(await ask('/set/bytes', bytes, { headers: RESP2 }), '200 +OK\r\n');
   const read = await request('/get/bytes', undefined, { headers: RESP2 });
@@ -132,7 +132,7 @@ test('a malformed pipeline and a discarded transaction run no command', async ()
   equal(await ask('/exists/never'), '200 {"result":0}');
 });
 
-test('long pipelines share a slice of each turn, and are complete when answered', async () => {
+test('long pipelines share one time slice per tick and finish before the response', async () => {
   const { counters } = resp.info;
   const first = counters.commands;
   const body = JSON.stringify(Array(20_000).fill(['PING']));
@@ -153,7 +153,7 @@ test('long pipelines share a slice of each turn, and are complete when answered'
   }
 });
 
-test('the limits of a command are those of the Redis port', async () => {
+test('commands have the same limits as on the Redis port', async () => {
   const { argumentsMax, bulkBytesMax } = resp.info.limits;
   match(await ask('', `["DEL"${',1'.repeat(argumentsMax)}]`), /^413 .*VALUE_TOO_LARGE/);
   match(await ask('/echo', Buffer.alloc(bulkBytesMax + 1)), /^413 .*VALUE_TOO_LARGE/);
@@ -180,7 +180,7 @@ test('bodies that are announced and never sent hold no memory', async () => {
   for (const socket of sockets) socket.destroy();
 });
 
-test('a body may come byte by byte, but not a long one', async () => {
+test('a short body may arrive byte by byte, but a long body may not', async () => {
   const head = 'POST /redis/set/bytewise HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer any\r\n';
   const send = async (count: number) => {
     const chunked = 'Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
@@ -198,7 +198,7 @@ test('pipelined HTTP requests are answered, and a flood of them is cut off', asy
   const last = `GET /redis/ping ${head}Connection: close\r\n\r\n`;
   const answers = await text(await sendRaw(ping.repeat(200) + last));
   equal(answers.match(/PONG/g)?.length, 201);
-  // The response to the first request never ends, so all others wait.
+  // The response to the first request never ends, so all later requests wait.
   const { counters } = resp.info;
   const before = counters.commands;
   const flood = await sendRaw(`GET /redis/subscribe/a ${head}\r\n${ping.repeat(2 * WAITING_MAX)}`);
@@ -215,7 +215,7 @@ test('unread values fill the budget, small requests pass, and closing frees it',
   };
   const largest = { method: 'PUT', body: Buffer.alloc(16 * MIB) };
   equal(await statusOf('largest', largest), 204);
-  // All but the first of these responses wait behind another one.
+  // All responses but the first are queued behind another response.
   const get = 'GET /v1/keyspaces/default/keys/largest HTTP/1.1\r\nHost: n1\r\n\r\n';
   const untilStatus = async (status: number) => {
     for (let tries = 1; (await statusOf('largest', { method: 'HEAD' })) !== status; tries++) {
@@ -234,7 +234,7 @@ test('unread values fill the budget, small requests pass, and closing frees it',
   deepEqual(all, [204, 204, 204]);
 });
 
-test('the log of a failed request has neither its token nor its arguments', async (t) => {
+test('the log line of a failed request contains neither its token nor its arguments', async (t) => {
   t.mock.method(resp, 'visit', () => {
     throw new Error('a bug');
   });

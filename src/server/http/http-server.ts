@@ -18,11 +18,11 @@ import type { NodeView } from './node-view.ts';
 import { ProblemError, problemBody, unreadable } from './problem.ts';
 
 const HEADERS_MS = 5_000;
-/** Enough for a value of 16 MiB at 300 KB/s. */
+/** Request timeout: enough for a 16 MiB value at 300 KB/s. */
 const REQUEST_MS = 60_000;
-/** How often Node.js checks both timeouts, with a timer that wakes up an idle node. */
+/** Interval at which Node.js checks both timeouts. Its timer wakes up an idle node. */
 const CHECK_MS = 5_000;
-/** How long a client gets to read why its input was refused. */
+/** How long a client has to read the error response after its input was rejected. */
 const LINGER_MS = 1_000;
 /** These routes are served however many requests are in progress. */
 const PROBES = ['/healthz', '/readyz', '/metrics'];
@@ -35,7 +35,7 @@ export interface HttpServerOptions {
   readonly view: NodeView;
   readonly access: AccessControl;
   readonly log: Log;
-  /** Puts TLS between the connections of the server and its listener. */
+  /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
 }
 
@@ -43,11 +43,11 @@ export interface HttpServer {
   readonly address: Address;
   /** Starts measuring the process (event-loop lag, garbage collection) for /metrics. */
   measure(): Promise<void>;
-  /** Answers the requests in flight, then closes, after two seconds at the latest. */
+  /** Finishes the in-flight requests, then closes, after two seconds at the latest. */
   close(): Promise<void>;
 }
 
-/** Rejects with PORT_IN_USE, or with BAD_OPTION if this machine does not have the address. */
+/** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   const metrics = new LateMetrics(options.view);
   const app = await newHttpApp({
@@ -79,7 +79,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   };
 }
 
-/** Applies the limits of http-connections.ts, and refuses the requests that exceed them. */
+/** Applies the limits of http-connections.ts and rejects the requests that exceed them. */
 export function limitConnections(app: FastifyInstance, limits: HttpConnectionLimits): void {
   const connections = new HttpConnections(app.server, limits);
   app.addHook('onRequest', (request, reply, done) => {
@@ -124,7 +124,7 @@ function refuseUnreadable(code: string | undefined, socket: Socket): void {
     'Connection: close',
   ];
   socket.end(`${head.join('\r\n')}\r\n\r\n${body}`);
-  // A client that never closes its side would keep the connection.
+  // A client that never closes its side would otherwise keep the connection open.
   setTimeout(() => socket.destroy(), LINGER_MS).unref();
 }
 

@@ -1,5 +1,5 @@
-// Routes that tell the topology, and change it: nodes join and leave, and have their share of keys.
-// Every node takes them for the whole cluster.
+// Routes that report and change the topology: adding and removing nodes, and changing their share
+// of the keys. Any node accepts these requests on behalf of the whole cluster.
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import Type, { type Static } from 'typebox';
@@ -98,7 +98,9 @@ const JoinBody = Type.Object(
   { additionalProperties: false },
 );
 
-/** Not a field of the body, in which nodes of the previous release refuse unknown fields. */
+/**
+ * The cluster UUID is a query parameter because the previous release rejects unknown body fields.
+ */
 const JoinQuery = Type.Object({
   clusterUuid: Type.Optional(Type.String({ description: 'As its data directory records it.' })),
 });
@@ -352,7 +354,7 @@ function changeAnswers(description: string) {
   return { 202: { description, ...TopologyAnswer }, ...problems({ ...FAILURES, 404: UNKNOWN }) };
 }
 
-/** Bodies of these routes are JSON, whatever their Content-Type says. */
+/** Parses the bodies of these routes as JSON, regardless of their Content-Type. */
 function takeJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('*', { parseAs: 'string' }, async (_: FastifyRequest, body: string) => {
@@ -364,7 +366,7 @@ function takeJson(app: FastifyInstance): void {
   });
 }
 
-/** Throws BAD_OPTION for malformed addresses and ids. */
+/** Parses a join request. Throws BAD_OPTION for malformed addresses and ids. */
 function newcomerIn(body: Static<typeof JoinBody>): Newcomer {
   return {
     ...body,
@@ -385,7 +387,7 @@ async function answerChange(
   return reply.code(202).send(runningIn(view).members.report());
 }
 
-/** The topology that was decided; throws if there is none. */
+/** Returns the topology that was decided; throws if there is none. */
 function decidedIn(outcome: ChangeOutcome): Buffer {
   if (outcome.kind === 'decided') return outcome.topology;
   if (outcome.kind === 'unknown-to') throw new ProblemError(olderRelease(outcome.members));

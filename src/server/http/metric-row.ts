@@ -1,5 +1,5 @@
 // The definition of a metric in /metrics: its name in base units, its HELP text, and a function
-// that reads the value when Prometheus asks for it.
+// that reads the value at scrape time.
 
 import type { Histogram, NodeMetrics } from '../../node/metrics.ts';
 import type { NodeView } from './node-view.ts';
@@ -14,8 +14,8 @@ export interface MetricRow {
   readonly name: string;
   readonly help: string;
   /**
-   * The label of its samples, if they come and go. Without it the labels are taken from the samples
-   * that exist at the start.
+   * The label name, for metrics whose samples come and go. If omitted, the label names are taken
+   * from the samples that exist at startup.
    */
   readonly label?: string;
   /** `node` is undefined while the node starts; then only the servers have samples. */
@@ -36,7 +36,7 @@ export const gauge = (name: string, help: string, read: MetricRow['read']): Metr
   return { type: 'gauge', name, help, read };
 };
 
-/** A single value of the node; no sample while it starts. */
+/** Returns a reader for a single node value. It yields no sample while the node is starting. */
 export const ofNode = (value: (node: NodeMetrics) => number): MetricRow['read'] => {
   return (_, node) => (node === undefined ? [] : plain(value(node)));
 };
@@ -45,7 +45,7 @@ export const ofResp = (value: (resp: NodeView['resp']) => number): MetricRow['re
   return (view) => plain(value(view.resp));
 };
 
-/** A gauge with one sample for each other node that has a value. */
+/** Defines a gauge with one sample for each peer that has a value. */
 export function gaugeByNode<T>(
   name: string,
   help: string,

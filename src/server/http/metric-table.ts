@@ -1,5 +1,5 @@
-// All metrics of a node. The components count with plain integers; the rows here say how to read
-// them when Prometheus asks.
+// All metrics of a node. Components count with plain integers; the rows here define how to read
+// them at scrape time.
 
 import { Counter, Gauge, type Metric, Registry } from 'prom-client';
 import { LATENCY_BOUNDS_MS, type NodeMetrics } from '../../node/metrics.ts';
@@ -22,7 +22,7 @@ import type { NodeView } from './node-view.ts';
 import { collectProcessMetrics } from './process-metrics.ts';
 import { REQUEST_KINDS, readinessOf } from './readiness.ts';
 
-/** What this node knows about the others: gossip, states, suspicion and load. */
+/** Metrics about the other members: gossip, states, suspicion and load. */
 const GOSSIP_ROWS: readonly MetricRow[] = [
   counter('kvorum_gossip_bytes_total', 'Bytes of gossip with other nodes.', (_, node) =>
     node === undefined
@@ -92,7 +92,7 @@ const GOSSIP_ROWS: readonly MetricRow[] = [
   ),
 ];
 
-/** One sample for each member; members for which the value is unknown are left out. */
+/** Returns a reader with one sample per member. Members whose value is unknown are omitted. */
 function ofMembers(value: (health: MemberHealth) => number | undefined): MetricRow['read'] {
   return (_, node) =>
     [...(node?.health ?? [])].flatMap(([member, health]) => {
@@ -438,7 +438,7 @@ export const HISTOGRAM_ROWS: readonly HistogramRow[] = [
 ];
 
 /**
- * The text of /metrics: the rows above and the usual figures of a Node.js process (CPU, memory,
+ * The content of /metrics: the rows above and the standard Node.js process metrics (CPU, memory,
  * file descriptors, event-loop lag, garbage collection).
  */
 export interface MetricsPage {
@@ -448,7 +448,7 @@ export interface MetricsPage {
 
 export function metricsPage(view: NodeView): MetricsPage {
   const registry = new Registry();
-  // Once for each page: the node may have to look through much for them.
+  // Node metrics are collected once per scrape, because collecting them can be expensive.
   const take = () => view.running()?.metrics();
   let node = take();
   collectProcessMetrics(registry);
@@ -479,8 +479,8 @@ function register(registry: Registry, row: MetricRow, read: () => readonly Sampl
 }
 
 /**
- * A histogram whose buckets the node has filled itself. The histogram of prom-client would have to
- * observe every request. The registry needs only `get` of a metric.
+ * Creates a histogram from buckets that the node has already filled. The prom-client histogram
+ * would have to observe every request, and the registry only needs a metric's `get` method.
  */
 function filledHistogram(row: HistogramRow, node: () => NodeMetrics | undefined): Metric {
   const { name, help } = row;

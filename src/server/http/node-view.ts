@@ -1,5 +1,5 @@
-// What the HTTP server can see of its node. The server starts before the node is ready, so that
-// clients read "starting" instead of a refused connection.
+// The HTTP server's view of its node. The server starts before the node is ready, so that clients
+// see "starting" instead of a refused connection.
 
 import type { NodeMetrics } from '../../node/metrics.ts';
 import type {
@@ -15,16 +15,16 @@ import type {
 import type { RespServer } from '../resp/resp-server.ts';
 
 /**
- * `serving`: client requests are answered, as far as the live replicas allow. `suspended`: they are
- * refused, because another cluster lists this node as a member (node/identity/).
+ * `serving`: client requests are served, as far as the live replicas allow. `suspended`: client
+ * requests are rejected because another cluster lists this node as a member (node/identity/).
  */
 export type Stage = 'starting' | 'serving' | 'suspended' | 'stopping';
 
-/** TLS on the ports of this node. */
+/** The TLS status of this node's ports. */
 export interface SecurityView {
-  /** When its certificate ends, in milliseconds since 1970; undefined without one. */
+  /** Expiry time of the certificate in Unix milliseconds; undefined without a certificate. */
   readonly certificateEndsMs: number | undefined;
-  /** Connections of clients since the start; counted only with a certificate. */
+  /** Number of client connections since startup; counted only if the node has a certificate. */
   readonly connections: Readonly<Record<'tls' | 'plain' | 'refused', number>>;
   warnings(): readonly string[];
 }
@@ -35,9 +35,9 @@ export interface NodeView {
   stage(): Stage;
   /** Warnings about the data directory of this node. */
   directoryWarnings?(): readonly ClusterWarning[];
-  /** Undefined while the node opens its data directory. */
+  /** Returns the running node, or undefined while the node is opening its data directory. */
   running(): RunningNode | undefined;
-  /** Rejects with UNREACHABLE while the node opens. */
+  /** The store. Its operations reject with UNREACHABLE while the node is opening. */
   readonly store: Store;
   readonly resp: Pick<RespServer, 'info' | 'drops' | 'waiting' | 'visit' | 'takeMemory'>;
   /** Number of log lines since the start, by result. */

@@ -1,16 +1,16 @@
-// Bounds HTTP/1.1 pipelining, by which a client sends requests before it has the earlier responses.
-// Node.js starts them all at once, a thousand for each read of the socket, and keeps reading while
-// their responses wait. Here only a few of them run at a time, and only so many may wait.
+// Limits HTTP/1.1 pipelining, in which a client sends requests before it has received earlier
+// responses. Node.js starts them all at once, a thousand for each socket read, and keeps reading
+// while their responses wait. This module runs only a few at a time and limits how many may wait.
 
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { whenOver } from './request-memory.ts';
 import type { SharedResources } from './response-body.ts';
 
-/** Requests that run behind the one whose response is being sent. */
+/** Maximum number of requests that run behind the request whose response is being sent. */
 export const RUNNING_MAX = 16;
 export const WAITING_MAX = 1_024;
-/** The memory of a waiting request beside its path and headers. */
+/** Memory used by a waiting request, in addition to its path and headers. */
 const REQUEST_BYTES = 8 * 1024;
 
 interface Backlog {
@@ -18,7 +18,9 @@ interface Backlog {
   readonly waiting: (() => void)[];
 }
 
-/** Call it before other hooks are added, so that a flood is cut off while it is being parsed. */
+/**
+ * Limits pipelining. Call it before adding other hooks, so that a flood is cut off during parsing.
+ */
 export function limitPipelining(app: FastifyInstance, { memory, slice }: SharedResources): void {
   const backlogs = new WeakMap<Socket, Backlog>();
   app.addHook('onRequest', ({ raw: { socket, rawHeaders }, url }, reply, done) => {

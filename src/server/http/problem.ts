@@ -89,7 +89,7 @@ export function methodNotAllowed(method: string, path: string, allowed: string):
   return { status: 405, code: 'METHOD_NOT_ALLOWED', message, fix: `Use ${allowed}.` };
 }
 
-/** For a method that no path supports. */
+/** Returns the error for a method that no path supports. */
 export function unknownMethod(method: string): Problem {
   const message = `nothing here takes ${method}`;
   const fix = 'OPTIONS says what a path takes.';
@@ -97,8 +97,8 @@ export function unknownMethod(method: string): Problem {
 }
 
 /**
- * The error for input that the parser of Node.js could not read, or that did not arrive in time. It
- * never became a request.
+ * Returns the error for input that Node's HTTP parser could not parse, or that did not arrive in
+ * time. Such input never became a request.
  */
 export function unreadable(code: string | undefined): Problem {
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT') {
@@ -129,7 +129,7 @@ export function notReady(stage: string): Problem {
   return { status: 503, code: 'NOT_READY', message, fix };
 }
 
-/** Converts anything that fastify, a handler or the HTTP parser threw. */
+/** Converts anything that fastify, a handler or the HTTP parser threw into a Problem. */
 export function problemOf(error: unknown): Problem {
   if (error instanceof ProblemError) return error.problem;
   const message = messageOf(error);
@@ -153,7 +153,7 @@ function statusOf(error: unknown): number {
   return typeof status === 'number' ? status : 500;
 }
 
-/** What ajv says of a value that does not fit its schema; its option `verbose` adds the schema. */
+/** An ajv validation error. The ajv option `verbose` adds `parentSchema`. */
 interface Misfit {
   readonly keyword: string;
   readonly instancePath: string;
@@ -162,7 +162,10 @@ interface Misfit {
   readonly parentSchema?: { readonly description?: string; readonly properties?: object };
 }
 
-/** The error for parameters or a body that do not fit; `part` is what fastify calls it. */
+/**
+ * Returns the error for parameters or a body that fail validation. `part` is fastify's name for the
+ * invalid part of the request.
+ */
 export function misfitting(misfits: readonly Misfit[], part: string): ProblemError {
   const unknown = misfits.find(({ keyword }) => keyword === 'additionalProperties');
   if (unknown !== undefined) {
@@ -228,7 +231,7 @@ export function conditionFailed(): Problem {
   return { status: 412, code: 'CONDITION_FAILED', message, fix };
 }
 
-/** For a change of the topology that the nodes named here do not understand. */
+/** Returns the error for a topology change that the named nodes do not support. */
 export function olderRelease(names: readonly string[]): Problem {
   const message = `${names.join(', ')}: nodes of the release there cannot join or leave`;
   const fix = 'Update these nodes first (docs/operations.md), then ask again.';

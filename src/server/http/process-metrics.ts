@@ -1,16 +1,18 @@
-// The usual figures of a Node.js process, with the names of prom-client, but with another measure
-// of the event-loop lag. That of prom-client is a timer that fires a hundred times a second, which
-// costs an idle node more than anything else. Node.js can also measure each turn of the loop as it
-// happens, which needs no timer and misses no delay.
+// The standard Node.js process metrics under prom-client's names, but with a different measurement
+// of event-loop lag. prom-client uses a timer that fires a hundred times a second, which would be
+// the largest cost on an idle node. Node.js can instead measure each event-loop tick as it happens,
+// which needs no timer and misses no delay.
 
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { collectDefaultMetrics, Gauge, type Registry } from 'prom-client';
 
-/** Interval of the timer of prom-client, so long that it never fires. */
+/** Interval for prom-client's timer, so long that the timer never fires. */
 const NEVER_MS = 2 ** 31 - 1;
 const NANOSECONDS = 1e9;
 
-/** The figures of the lag cover the time since the previous call of `registry.metrics()`. */
+/**
+ * Registers the process metrics. Lag statistics cover the time since the last `registry.metrics()`.
+ */
 export function collectProcessMetrics(registry: Registry): void {
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: NEVER_MS });
   // Node.js before release 26 ignores the option and measures with a timer.

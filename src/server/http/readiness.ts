@@ -1,11 +1,11 @@
-// Whether clients should send requests to this node: the answer of /readyz, and the metric
+// Determines whether clients should send requests to this node, for /readyz and the metric
 // kvorum_serving.
 
 import type { NodeMetrics } from '../../node/metrics.ts';
 import type { ClusterWarning, Extent, MemberStatus, Moves, SyncState } from '../../node/store.ts';
 import type { NodeView, RunningNode, Stage } from './node-view.ts';
 
-/** The values of `for` in /readyz?for=; without it both are meant. */
+/** The values of `for` in /readyz?for=. If it is omitted, both kinds are checked. */
 export const REQUEST_KINDS = ['reads', 'writes'] as const;
 
 export type RequestKind = (typeof REQUEST_KINDS)[number];
@@ -15,7 +15,7 @@ export interface Readiness {
   readonly isReady: boolean;
   readonly stage: Stage;
   readonly hasQuorum: boolean;
-  /** For how many keys reads and writes are served. */
+  /** Whether reads and writes are served for all, some or none of the keys. */
   readonly reads: Extent;
   readonly writes: Extent;
   /** The reason why the node is not ready. */
@@ -25,7 +25,7 @@ export interface Readiness {
 const NOTHING = { reads: 'none', writes: 'none', hasQuorum: false } as const;
 
 /**
- * A node is ready if it serves at least some keys. All other nodes refuse the same keys, so
+ * A node is ready if it serves at least some keys. All other nodes reject the same keys, so
  * removing them all from a load balancer would only stop what still works.
  */
 export function readinessOf(
@@ -48,27 +48,27 @@ export function readinessOf(
   };
 }
 
-/** The JSON of /v1/status, for `kvorum status` and for scripts of operators. */
+/** The JSON of /v1/status, for `kvorum status` and for operators' scripts. */
 export interface StatusPage {
   readonly clusterId: string;
   readonly clusterUuid?: string | undefined;
   readonly epoch: number;
-  /** The node that answers. */
+  /** The responding node. */
   readonly self: { readonly id: string; readonly name: string; readonly stage: Stage };
   /** Whether every slot has a live primary and some reads are served. */
   readonly isServing: boolean;
-  /** Whether every slot has as many live primaries as reads and writes wait for. */
+  /** Whether every slot has enough live primaries for its read and write quorums. */
   readonly hasQuorum: boolean;
-  /** For how many keys reads and writes are served: `all`, `some` or `none`. */
+  /** Whether reads and writes are served for `all`, `some` or `none` of the keys. */
   readonly reads: Extent;
   readonly writes: Extent;
   /** Problems that an operator should know about even though requests are served. */
   readonly warnings: readonly ClusterWarning[];
   readonly members: readonly MemberStatus[];
-  /** Ranges of slots and the member that clients should ask for them: [from, to, name]. */
+  /** Slot ranges and the member that clients should contact for each: [from, to, name]. */
   readonly owners: readonly (readonly [from: number, to: number, name: string])[];
   readonly engine: NodeMetrics['engine'];
-  /** How far the copies of this node agree with those of each other member, by its name. */
+  /** Maps each other member's name to the state of synchronization between it and this node. */
   readonly sync: Readonly<Record<string, SyncState>>;
   /**
    * Number of slots, summed over keyspaces, that take no part in read quorums until they are

@@ -1,5 +1,6 @@
-// Routes that start a repair, report its progress, and tell since when replicas agree. They concern
-// the slots of the node that is asked, compared with all other replicas of these slots.
+// Routes that start a repair, report its progress, and report when replicas were last in sync. They
+// cover the slots of the node that receives the request, compared with all other replicas of those
+// slots.
 
 import type { FastifyInstance } from 'fastify';
 import Type, { type Static } from 'typebox';

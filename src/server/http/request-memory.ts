@@ -8,11 +8,16 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { SharedBudget } from '../resp/protocol/limits.ts';
 import { badRequest, ProblemError } from './problem.ts';
 
-/** Sixteen of the largest values. */
+/** Total budget: enough for sixteen values of the maximum size. */
 const IN_FLIGHT_BYTES_MAX = 256 * 1024 ** 2;
-/** A request may use this much outside the budget, so large requests never lock out small ones. */
+/**
+ * A request may use this many bytes outside the budget, so large requests never starve small ones.
+ */
 export const FREE_BYTES = 64 * 1024;
-/** Each chunk costs as much as a kilobyte of data, so only so many may be tiny on average. */
+/**
+ * Number of tiny chunks allowed per body. Handling a chunk costs as much as a kilobyte of data, so
+ * further chunks must reach a minimum average size.
+ */
 export const FREE_CHUNKS = 65_536;
 const CHUNK_BYTES_MIN = 32;
 const EMPTY: Buffer = Buffer.alloc(0);
@@ -24,7 +29,9 @@ export class RequestMemory {
     this.budget = new SharedBudget(bytesMax);
   }
 
-  /** Reserves `bytes` until the response is over. Throws OVERLOADED if the budget is spent. */
+  /**
+   * Reserves `bytes` until the response has finished. Throws OVERLOADED if the budget is exhausted.
+   */
   reserve(reply: FastifyReply, bytes: number): void {
     if (bytes > FREE_BYTES && !this.tryReserve(reply, bytes)) throw memorySpent();
   }
@@ -37,9 +44,9 @@ export class RequestMemory {
   }
 
   /**
-   * Reads the body of a request. Rejects with OVERLOADED at once, but with BODY_TOO_LARGE only at
-   * the end of the body, so that a client that asked to close the connection still sees the error.
-   * The rest of a refused body is read and discarded.
+   * Reads the body of a request. Rejects with OVERLOADED immediately, but with BODY_TOO_LARGE only
+   * at the end of the body, so that a client that asked to close the connection still sees the
+   * error. The rest of a rejected body is read and discarded.
    */
   async readBody(request: FastifyRequest, reply: FastifyReply): Promise<Buffer> {
     const { bodyLimit } = request.routeOptions;
@@ -91,9 +98,9 @@ export class RequestMemory {
 const waitingBySocket = new WeakMap<Socket, Set<() => void>>();
 
 /**
- * Calls `run` once, when the response has been sent or its client is gone; at once if that has
- * happened already. The event `close` is not enough: a response that is queued behind another one
- * on the same connection never emits it.
+ * Calls `run` once, when the response has been sent or its client has disconnected, or immediately
+ * if that has already happened. The `close` event is not enough, because a response that is queued
+ * behind another one on the same connection never emits it.
  */
 export function whenOver({ raw, request }: FastifyReply, run: () => void): void {
   const { socket } = request.raw;

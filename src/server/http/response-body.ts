@@ -10,7 +10,7 @@ import type { FastifyReply } from 'fastify';
 import type { SharedTimeSlice } from '../shared-time-slice.ts';
 import type { RequestMemory } from './request-memory.ts';
 
-/** What all requests to one HTTP server share. */
+/** Resources shared by all requests to one HTTP server. */
 export interface SharedResources {
   readonly memory: RequestMemory;
   readonly slice: SharedTimeSlice;
@@ -22,24 +22,27 @@ export type Pieces = Iterable<string | Buffer>;
 export const JSON_TYPE = 'application/json; charset=utf-8';
 
 const CHUNK_BYTES = 64 * 1024;
-/** Input bytes for each piece of text. A multiple of 3, so that base64 needs no padding between. */
+/**
+ * Input bytes per piece of text. A multiple of 3, so that base64 needs no padding between pieces.
+ */
 const TEXT_PIECE_BYTES = 48 * 1024;
 
 export interface ResponseBody {
   /** The Content-Type. */
   readonly type: string;
-  /** Produces the pieces as they become known. */
+  /** Yields batches of pieces as they become available. */
   readonly batches: AsyncIterable<Pieces> | Iterable<Pieces>;
   /**
-   * Up to this size the body is completed before the response begins, if the memory budget allows
-   * it. For a body whose production has effects: a client may take the status for their end.
+   * Up to this size, and if the memory budget allows, the body is buffered completely before the
+   * response begins. Used if producing the body has side effects, because a client may treat the
+   * status line as proof that they are complete.
    */
   readonly heldBytesMax?: number;
 }
 
 /**
- * A failure before the response has begun rejects. A later one closes the connection, so that the
- * client cannot take the body for complete.
+ * Streams a response body. Rejects on a failure before the response has begun. A later failure
+ * closes the connection, so that the client cannot mistake the body for complete.
  */
 export async function sendPieces(
   reply: FastifyReply,
@@ -65,7 +68,7 @@ export async function sendPieces(
   return reply.type(type).send(Readable.from(all(), { objectMode: false }));
 }
 
-/** Joins pieces to chunks. Only the last chunk is shorter than CHUNK_BYTES. */
+/** Joins pieces into chunks. Only the last chunk is shorter than CHUNK_BYTES. */
 async function* chunksOf(
   batches: ResponseBody['batches'],
   slice: SharedTimeSlice,
@@ -95,21 +98,23 @@ async function* chunksOf(
   if (length > 0) yield take();
 }
 
-/** Bytes as they are, in pieces. */
+/** Splits raw bytes into pieces. */
 export function* bytePieces(bytes: Buffer): Generator<Buffer> {
   for (let at = 0; at < bytes.length; at += TEXT_PIECE_BYTES) {
     yield bytes.subarray(at, at + TEXT_PIECE_BYTES);
   }
 }
 
-/** Bytes as text, in pieces that end between characters. Invalid UTF-8 becomes U+FFFD. */
+/**
+ * Encodes bytes as text, in pieces that end on character boundaries. Invalid UTF-8 becomes U+FFFD.
+ */
 export function* textPieces(bytes: Buffer, encoding: 'utf8' | 'base64'): Generator<string> {
   const decoder = new StringDecoder(encoding);
   for (const piece of bytePieces(bytes)) yield decoder.write(piece);
   yield decoder.end();
 }
 
-/** Two fields of a JSON object: `name` with the bytes as text or base64, and which `encoding`. */
+/** Yields two JSON fields: `name`, with the bytes as text or base64, and `encoding`. */
 export function* encodedFieldPieces(name: string, bytes: Buffer): Generator<string> {
   const encoding = isUtf8(bytes) ? 'utf8' : 'base64';
   yield `"${name}":`;
@@ -117,7 +122,7 @@ export function* encodedFieldPieces(name: string, bytes: Buffer): Generator<stri
   yield `,"encoding":"${encoding}"`;
 }
 
-/** Bytes as a JSON string, with its quotes. */
+/** Yields bytes as a quoted JSON string. */
 export function* jsonStringPieces(bytes: Buffer, encoding: 'utf8' | 'base64'): Generator<string> {
   if (bytes.length <= TEXT_PIECE_BYTES) {
     yield JSON.stringify(bytes.toString(encoding));

@@ -13,11 +13,12 @@ async function userOf(access: AccessControl, authorization: string): Promise<str
   return (await accountOf(request, access)).user?.name;
 }
 
-test('a bearer value is right however else it could be read', async () => {
+test('a valid bearer value is accepted even if it could be parsed in another way', async () => {
   const access = testAccess({ clock: nodeClock() });
   await access.setUser('alice', ['on', `#${tokenHash(toByteString('voilà'))}`]);
   equal(await userOf(access, `Bearer ${btoa('alice:wrong')}`), undefined, 'default is no fallback');
-  // As base64, "Og…" is ":…", and the second password is a known user with a wrong password.
+  // Decoded as base64, "Og…" is ":…", and the second password is a known user with a wrong
+  // password.
   for (const password of ['Ogre-on-the-bridge', btoa('alice:wrong'), toByteString('et voilà')]) {
     await access.setUser('default', ['resetpass', `>${password}`]);
     equal(await userOf(access, `Bearer ${password}`), 'default', password);

@@ -1,9 +1,10 @@
-// Who may use which route. Each names its right in `config`, beside its schema:
+// Authorization for HTTP routes. Each route names its required permission in `config`, next to its
+// schema:
 //
-//   { config: { right: 'kv.get' } }    the command that does the same, on the key of the path
-//   { config: { right: 'open' } }      everybody, without a password
+//   { config: { right: 'kv.get' } }    the equivalent command, on the key in the path
+//   { config: { right: 'open' } }      anyone, without a password
 //
-// A route that names none needs all commands of the category @admin.
+// A route that names no permission requires all commands of the category @admin.
 
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
@@ -21,7 +22,7 @@ declare module 'fastify' {
   interface FastifyContextConfig {
     /** The name of a command, or `open`. */
     readonly right?: string;
-    /** Whether a GET that needs @admin stands in the log too, as other methods do. */
+    /** Whether a GET that requires @admin is logged, as the other methods are. */
     readonly isLogged?: boolean;
   }
 }
@@ -31,7 +32,7 @@ const WRITING_RIGHTS = ['kv.put', 'kv.del'];
 /** Methods that change nothing. */
 export const READING = ['GET', 'HEAD'];
 
-/** Checks all requests to routes that are added after this. */
+/** Authorizes all requests to routes that are added after this call. */
 export function guardRoutes(
   app: FastifyInstance,
   access: AccessControl,
@@ -55,7 +56,7 @@ export function guardRoutes(
     const path = request.url.split('?', 1)[0];
     access.noteAct({ account, remoteAddress: clientOf(request) }, `${request.method} ${path}`);
   });
-  // The key is known for sure when the parameters of the request have been checked.
+  // Key permissions are checked here, because the key is certain only after parameter validation.
   app.addHook('preHandler', async (request) => {
     const { right } = request.routeOptions.config;
     const account = accounts.get(request);
@@ -79,7 +80,7 @@ export function guardRoutes(
   });
 }
 
-/** Who asks, by the header `authorization`; without a user if that is refused. */
+/** Authenticates the `authorization` header. Returns an account without a user if that fails. */
 export async function accountOf(request: FastifyRequest, access: AccessControl): Promise<Account> {
   const { authorization } = request.headers;
   if (authorization === undefined) return access.newcomer;
@@ -91,9 +92,10 @@ export async function accountOf(request: FastifyRequest, access: AccessControl):
 }
 
 /**
- * Every way to read the header, which is a byte string. Basic has `user:password` in base64. Bearer
- * has the same, for programs that know nothing else, or a password alone: a token whose SHA-256 a
- * user has, or the password of the user `default`. A password can look like base64 by chance.
+ * Returns every possible parse of the header, which is a byte string. Basic carries `user:password`
+ * in base64. Bearer carries the same, for programs that support only Bearer, or a password alone:
+ * either a token whose SHA-256 a user has, or the password of the user `default`. A password can
+ * look like base64 by chance.
  */
 function parseAuthorization(header: string, access: AccessControl): Credentials[] {
   const [, scheme, value] = SCHEME.exec(header) ?? [];
@@ -110,17 +112,21 @@ function parseAuthorization(header: string, access: AccessControl): Credentials[
   });
   if (tokens.length > 0) return tokens;
   const ofUsers = pairs.filter(({ name }) => access.userCalled(name) !== undefined);
-  // A user with a wrong password is refused, and not let in as a `default` that needs no password.
+  // A known user with a wrong password is rejected instead of logged in as a passwordless
+  // `default`.
   if (ofUsers.length > 0 && access.isOpen) return ofUsers;
   return [...ofUsers, ...passwords.map((password) => ({ name: DEFAULT_USER, password }))];
 }
 
-/** fetch() and Python send the "à" of a header as one byte, whereas files and shells have UTF-8. */
+/**
+ * Returns the possible encodings of a credential. fetch() and Python send an "à" in a header as one
+ * byte, whereas files and shells use UTF-8.
+ */
 function spellingsOf(bytes: string): string[] {
   return isUtf8(Buffer.from(bytes, 'latin1')) ? [bytes] : [bytes, toByteString(bytes)];
 }
 
-/** The line of CLIENT LIST, which client libraries parse in the entries of ACL LOG. */
+/** Returns a CLIENT LIST line, because client libraries parse that format in ACL LOG entries. */
 function describeClient(request: FastifyRequest, account: Account): string {
   const { localAddress, localPort } = request.socket;
   const addresses = {
@@ -130,7 +136,7 @@ function describeClient(request: FastifyRequest, account: Account): string {
   return clientLine(newSession({ id: 0, connectedAtMs: 0, account, ...addresses }), 0).trimEnd();
 }
 
-/** Where a request comes from, as CLIENT LIST shows it. */
+/** Returns the client's address, as CLIENT LIST shows it. */
 export function clientOf({ ip, socket }: FastifyRequest): string {
   return `${ip}:${socket.remotePort}`;
 }

@@ -1,4 +1,4 @@
-// The traffic of the last hour, kept by the node itself: what the console shows without Prometheus.
+// The node's own record of the last hour of traffic, which the console shows without Prometheus.
 
 import type { FastifyInstance } from 'fastify';
 import Type from 'typebox';
@@ -12,7 +12,7 @@ import type { NodeView } from './node-view.ts';
 const EVERY_MS = 10_000;
 const POINTS_MAX = 360;
 const HOT_KEYS = 20;
-/** Hot keys are those of the last minute. */
+/** Number of recent points from which hot keys are computed: one minute. */
 const HOT_POINTS = 6;
 
 export interface TrafficPoint {
@@ -60,7 +60,7 @@ const HotKeysAnswer = Type.Object({
   ),
 });
 
-/** What was counted up to some moment. */
+/** A snapshot of the cumulative counters. */
 interface Totals {
   readonly reads: number;
   readonly writes: number;
@@ -73,7 +73,7 @@ interface Totals {
 export class TrafficHistory {
   readonly points: TrafficPoint[] = [];
   readonly #view: NodeView;
-  /** Of the last points, the latest last. */
+  /** The hot keys of the most recent points, oldest first. */
   #hot: (readonly HotKey[])[] = [];
   #last: Totals = {
     ...{ reads: 0, writes: 0, failed: 0, commands: new Map() },
@@ -84,7 +84,7 @@ export class TrafficHistory {
     this.#view = view;
   }
 
-  /** Adds what has happened since the last call. */
+  /** Adds a point for the traffic since the previous call. */
   add(atMs: number): void {
     const metrics = this.#view.running()?.metrics();
     if (metrics === undefined) return;
@@ -96,7 +96,7 @@ export class TrafficHistory {
     this.#hot = [...this.#hot, diagnostics.hotKeys.take(HOT_KEYS)].slice(-HOT_POINTS);
   }
 
-  /** The keys that Redis clients asked this node for most in the last minute. */
+  /** Returns the keys that Redis clients requested most often from this node in the last minute. */
   hotKeys() {
     const { keyspaces } = this.#view.store;
     const named = Map.groupBy(this.#hot.flat(), ({ keyspace, key }) => {
@@ -158,10 +158,7 @@ function pointBetween(before: Totals, now: Totals, atMs: number): TrafficPoint {
   };
 }
 
-/**
- * The time within which the share `quantile` of the requests was answered, estimated within the
- * bucket that it falls into; 0 if there are none.
- */
+/** Estimates a latency quantile by interpolating within its bucket. Returns 0 without samples. */
 export function quantileOf(counts: Float64Array, quantile: number): number {
   const wanted = quantile * counts.reduce((sum, count) => sum + count, 0);
   if (wanted === 0) return 0;
@@ -177,7 +174,7 @@ export function quantileOf(counts: Float64Array, quantile: number): number {
   return 0;
 }
 
-/** Begins the history. It ends with the server. */
+/** Adds the traffic routes and records the history until the server closes. */
 export function addTraffic(app: FastifyInstance, view: NodeView): void {
   const history = new TrafficHistory(view);
   const timer = setInterval(() => history.add(Date.now()), EVERY_MS).unref();

@@ -12,7 +12,7 @@ import { NodeStore } from './test-node-store.ts';
 
 const NEEDS = requires('redis7');
 
-/** Redis 7.0.15 does not have them yet. */
+/** Commands that Redis 7.0.15 does not have yet. */
 const NEWER = ['client|setinfo', 'client|no-touch', 'client|maint_notifications'];
 
 const every = (commands: readonly CommandEntry[]): readonly CommandEntry[] =>
@@ -20,7 +20,7 @@ const every = (commands: readonly CommandEntry[]): readonly CommandEntry[] =>
 
 const wordsOf = (line: string) => line.split(' ').map((word) => Buffer.from(word));
 
-/** A RESP2 reply as nested arrays; what Redis gives as a set is sorted. */
+/** Parses a RESP2 reply into nested arrays. */
 function parsed(bytes: Buffer): unknown {
   let at = 0;
   const line = (): string => {
@@ -47,7 +47,7 @@ function withoutNoteText(spec: readonly unknown[]): unknown[] {
   return spec.map((item, index) => (spec[index - 1] === 'notes' ? 'text' : item));
 }
 
-/** Flags, categories, tips and subcommands are sets; subcommands are compared one by one. */
+/** Sorts the flags, categories and tips, which are sets. Subcommands are compared separately. */
 function asSets(info: unknown): unknown {
   const [name, arity, flags, first, last, step, categories, tips, keySpecs] = info as unknown[];
   const sorted = (set: unknown) => [...(set as string[])].sort();
@@ -123,7 +123,7 @@ describe('findCommand', () => {
   }
 });
 
-it('every command says what a reader of COMMAND DOCS needs, and can be called', () => {
+it('every command has complete COMMAND DOCS and can be called', () => {
   for (const command of every(COMMANDS)) {
     assert.match(command.docs.summary, /^[A-Z].*[.]$/, command.name);
     assert.match(command.docs.since, /^\d+\.\d+\.\d+$/, command.name);
@@ -131,7 +131,7 @@ it('every command says what a reader of COMMAND DOCS needs, and can be called', 
   }
 });
 
-it('COMMAND, COUNT, LIST and DOCS speak of the same commands', async () => {
+it('COMMAND, COUNT, LIST and DOCS report the same commands', async () => {
   const names = COMMANDS.map(({ name }) => name);
   assert.equal(await ours('COMMAND COUNT'), `:${names.length}`);
   assert.deepEqual(await ours('COMMAND LIST'), names);
@@ -146,7 +146,7 @@ it('COMMAND, COUNT, LIST and DOCS speak of the same commands', async () => {
   );
 });
 
-it('COMMAND DOCS gives arguments of which redis-cli makes its hints', async () => {
+it('COMMAND DOCS returns the arguments from which redis-cli builds its hints', async () => {
   const [, docs] = (await ours('COMMAND DOCS set')) as [string, unknown[]];
   const parts = docs[docs.indexOf('arguments') + 1] as string[][];
   assert.deepEqual(
@@ -161,7 +161,7 @@ it('COMMAND DOCS gives arguments of which redis-cli makes its hints', async () =
   );
 });
 
-it('every command that clients know is there, or its error says what Kvorum lacks', () => {
+it('every command that clients know exists, or its error names the missing feature', () => {
   const names = new Redis({ lazyConnect: true }).getBuiltinCommands();
   const unexplained = names.filter((name) => {
     return findCommand(wordsOf(name)).kind !== 'command' && missingHint(name) === '';

@@ -57,7 +57,7 @@ index.add(functionCommands(findCommand));
 
 export const COMMANDS: readonly CommandEntry[] = index.commands;
 
-/** For the rights of users. */
+/** The commands and their ACL categories, for evaluating user permissions. */
 export const CATALOG: CommandCatalog = {
   categories: new Map(
     COMMANDS.flatMap((command) => [command, ...(command.subcommands ?? [])]).map((each) => {
@@ -67,7 +67,7 @@ export const CATALOG: CommandCatalog = {
   missing: MISSING_COMMANDS,
 };
 
-/** Finds the command or subcommand that the first arguments name, in any case. */
+/** Finds the command or subcommand that the first arguments name, ignoring case. */
 export function findCommand(args: readonly Buffer[]): FoundCommand {
   return index.find(args);
 }

@@ -1,5 +1,5 @@
-// Pipelines in which one command is refused or changes the meaning of the next ones, sent to the
-// real server with all its commands and to redis-server.
+// Pipelines in which one command is rejected or changes the meaning of later commands, sent both to
+// the real server with all its commands and to redis-server.
 
 import { strict as assert } from 'node:assert';
 import { once } from 'node:events';
@@ -26,7 +26,7 @@ after(async () => {
   await redis?.stop();
 });
 
-/** Sends all lines in one write; answers the replies, one on each line. */
+/** Sends all lines in one write and returns the lines of the replies. */
 async function replies(port: number, lines: readonly string[]): Promise<string[]> {
   const socket = connect(port, '127.0.0.1');
   socket.write(lines.map((line) => `${line}\r\n`).join('') + END, 'latin1');
@@ -66,7 +66,7 @@ describe('CLIENT REPLY, as in redis-server', () => {
   }
 });
 
-describe('a SELECT that was refused', () => {
+describe('a rejected SELECT', () => {
   const refused =
     /^-ERR .* was not carried out, for SELECT \S+ before it was refused.* \[NO_SUCH_KEYSPACE\]$/;
 
@@ -77,7 +77,7 @@ describe('a SELECT that was refused', () => {
   }
 
   for (const select of ['SELECT 99', 'SELECT -1', 'SELECT nosuch', 'SELECT 99999999999999999999']) {
-    it(`${select}: nothing is read or written up to another`, async () => {
+    it(`${select}: blocks data access until the next SELECT`, async () => {
       const harmful = ['DEL k', 'FLUSHDB', 'FLUSHALL', 'GET k', 'DBSIZE', 'KV.GET k', 'INFO'];
       const [first, ...others] = await talk(select, ...harmful, 'SELECT 0', 'GET k');
       assert.match(first as string, /^-ERR /);
@@ -86,20 +86,20 @@ describe('a SELECT that was refused', () => {
     });
   }
 
-  it('leaves what is about the connection, and RESET ends it', async () => {
+  it('does not block connection commands, and RESET clears it', async () => {
     const [, ...others] = await talk('SELECT 99', 'PING', 'CLIENT SETNAME me', 'AUTH default x');
     assert.deepEqual(others, ['+PONG', '+OK', '+OK']);
     const [, ...reset] = await talk('SELECT 99', 'RESET', 'GET k');
     assert.deepEqual(reset, ['+RESET', '$7', 'default']);
   });
 
-  it('does not end by a transaction in which another keyspace is chosen', async () => {
+  it('is not cleared by a SELECT inside a transaction', async () => {
     const all = await talk('SELECT 99', 'MULTI', 'SELECT 0', 'DEL k', 'EXEC', 'DEL k', 'SELECT 0');
     assert.match(all.at(-2) as string, refused);
     assert.deepEqual(await talk('GET k'), ['$7', 'default']);
   });
 
-  it('shows a long or broken name as one short line', async () => {
+  it('shows a long or malformed name as one short line', async () => {
     const [, reply] = await talk(`SELECT "a\\r\\n+OK${'x'.repeat(1000)}"`, 'GET k');
     assert.match(
       reply as string,
@@ -108,7 +108,7 @@ describe('a SELECT that was refused', () => {
   });
 });
 
-it('INFO counts calls, refused ones and errors by their first word', async () => {
+it('INFO counts calls, rejected calls, and errors by their first word', async () => {
   const lines = ['CONFIG GET', 'SET a', 'GET a b', 'SWAPDB 0 1', 'MULTI', 'EXEC', 'INFO all'];
   const text = (await replies(kvorum.info.port, lines)).join('\n');
   assert.match(text, /cmdstat_set:calls=\d+,.*rejected_calls=[1-9]/);
@@ -119,7 +119,7 @@ it('INFO counts calls, refused ones and errors by their first word', async () =>
 });
 
 describe('a transaction', () => {
-  it('with a command that is refused does nothing, whatever comes after that', async () => {
+  it('with a rejected command executes nothing, whatever follows', async () => {
     const all = await replies(kvorum.info.port, [
       'SET a 100',
       ...['MULTI', 'SET a 70', 'SELECT 1', 'MULTI', 'nosuch', 'FLUSHALL', 'KV.GET a', 'EXEC'],
@@ -141,14 +141,14 @@ describe('a transaction', () => {
     assert.match(inside[10] as string, / db=0 /);
   });
 
-  it('names the command that Kvorum lacks also in the reply to EXEC', async () => {
+  it('names the unsupported command in the reply to EXEC too', async () => {
     const lines = ['MULTI', 'SELECT 1', 'HSET a b c', 'LPUSH a b', 'EXEC', 'MULTI', 'EXEC'];
     const all = await replies(kvorum.info.port, lines);
     assert.match(all[4] as string, /^-EXECABORT .* 'HSET', .* \(Kvorum has no hashes: docs/);
     assert.equal(all[6], '*0');
   });
 
-  it('with keys of several slots is refused as a whole', async () => {
+  it('with keys of several slots is rejected as a whole', async () => {
     const lines = ['SET a 1', 'MULTI', 'SET a 2', 'SET b 2', 'EXEC', 'GET a'];
     const ours = await replies(kvorum.info.port, lines);
     assert.match(ours[4] as string, /^-CROSSSLOT Keys in request don't hash to the same slot/);
@@ -171,7 +171,7 @@ describe('a transaction', () => {
     }
   });
 
-  it('that was not begun cannot be ended, as in redis-server', async () => {
+  it('that was not started cannot be ended, as in redis-server', async () => {
     const lines = ['EXEC', 'DISCARD', 'UNWATCH', 'MULTI x', 'EXEC'];
     const ours = await replies(kvorum.info.port, lines);
     assert.deepEqual(ours, [
@@ -185,7 +185,7 @@ describe('a transaction', () => {
   });
 });
 
-/** HELLO answers the version and the mode of the server. */
+/** Removes the reply to HELLO, because it contains the server's version and mode. */
 function withoutHello(replies: readonly string[]): readonly string[] {
   const start = replies.findIndex((line) => line.startsWith('%'));
   const end = replies.indexOf('modules');

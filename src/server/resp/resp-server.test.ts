@@ -159,7 +159,7 @@ class RawClient {
     this.#received = '';
   }
 
-  /** Everything that arrives until the server closes the connection. */
+  /** Waits until the server closes the connection, and checks everything that was received. */
   async expectClose(text: string): Promise<void> {
     await this.#until(() => false);
     assert.equal(this.#received, text);
@@ -182,8 +182,10 @@ function array(...words: string[]): string {
   return `*${words.length}\r\n${words.map((each) => `$${each.length}\r\n${each}\r\n`).join('')}`;
 }
 
-describe('RespServer answers', () => {
-  /** Sends the text in one write; answers everything that arrives until the connection ends. */
+describe('RespServer replies', () => {
+  /**
+   * Each row is sent in one write and compared with everything received until the connection ends.
+   */
   const rows: readonly (readonly [string, string, string])[] = [
     ['inline', 'PING\r\n\r\nping\n', '+PONG\r\n+PONG\r\n'],
     ['its own write in a pipeline', 'SET a 1\r\nGET a\r\nDBSIZE\r\n', '+OK\r\n$1\r\n1\r\n:1\r\n'],
@@ -255,7 +257,7 @@ describe('RespServer answers', () => {
     });
   }
 
-  test('in order although handlers finish in another', async () => {
+  test('replies stay in order although handlers finish out of order', async () => {
     const raw = new RawClient(await start());
     raw.send('HOLD a\r\nHOLD b\r\nPING\r\nHOLD c\r\nHOLD b\r\n');
     await until(() => held.size === 3);
@@ -291,7 +293,7 @@ describe('RespServer answers', () => {
     await raw.expect(':1\r\n:1\r\n:1\r\n:1\r\n+PONG\r\n');
   });
 
-  test('LOADING until it is ready, but for what Redis lets run; keys wait', async () => {
+  test('replies LOADING until ready, except to loading commands; key commands wait', async () => {
     let isReady = false;
     const raw = new RawClient(await start({ isReady: () => isReady }));
     raw.send('PING\r\nDBSIZE\r\nGET a\r\n');
@@ -301,13 +303,13 @@ describe('RespServer answers', () => {
   });
 });
 
-describe('RespServer at a node that cannot keep up', () => {
-  /** The reply to a PING on another connection arrives after earlier input was read. */
+describe('RespServer on an overloaded node', () => {
+  /** Waits until earlier input has been read, by sending a PING on another connection. */
   async function isHeard(server: RespServer): Promise<void> {
     await new RawClient(server).send('PING\r\n').expect('+PONG\r\n');
   }
 
-  test('lets requests wait, whatever they are, and answers them in their order', async () => {
+  test('queues commands of any kind and replies to them in order', async () => {
     const gate = new TestGate();
     gate.isShut = true;
     const server = await start({ store: { ...NO_STORE, gate } });
@@ -323,7 +325,7 @@ describe('RespServer at a node that cannot keep up', () => {
 
   const impatient = { waitMsMax: 0, silentWaitMsMax: 0 };
 
-  test('refuses those that have waited for too long, and what came with them', async () => {
+  test('rejects overdue commands and the commands that arrived with them', async () => {
     const gate = new TestGate();
     gate.isShut = true;
     const server = await start({ store: { ...NO_STORE, gate }, limits: impatient });
@@ -336,7 +338,7 @@ describe('RespServer at a node that cannot keep up', () => {
     await raw.expect('+OK\r\n');
   });
 
-  test('has less patience with those who go on sending', async () => {
+  test('has a shorter timeout for clients that keep sending', async () => {
     const gate = new TestGate();
     gate.isShut = true;
     const server = await start({ store: { ...NO_STORE, gate }, limits: { waitMsMax: 4 } });
@@ -351,7 +353,7 @@ describe('RespServer at a node that cannot keep up', () => {
     await silent.expect('+OK\r\n');
   });
 
-  test('does not answer a refused one before those that are under way', async () => {
+  test('does not send a rejection before the replies to in-flight commands', async () => {
     const gate = new TestGate();
     const server = await start({ store: { ...NO_STORE, gate }, limits: impatient });
     const raw = new RawClient(server).send('HOLD a\r\n');
@@ -365,7 +367,7 @@ describe('RespServer at a node that cannot keep up', () => {
     assert.equal(server.info.counters.errorReplies, 3);
   });
 
-  test('forgets who waits when he is gone', async () => {
+  test('drops a queued command when its client disconnects', async () => {
     const gate = new TestGate();
     gate.isShut = true;
     const server = await start({ store: { ...NO_STORE, gate } });
@@ -382,7 +384,7 @@ describe('RespServer at a node that cannot keep up', () => {
 });
 
 describe('RespServer protects itself', () => {
-  test('from half a command and silence', async () => {
+  test('from a client that sends half a command and goes silent', async () => {
     const server = await start({ limits: { halfCommandMs: 60 } });
     const idle = new RawClient(server);
     const raw = new RawClient(server).send('PING\r\n*2\r\n$3\r\nGET\r\n$5\r\nhe');
@@ -394,7 +396,7 @@ describe('RespServer protects itself', () => {
     await idle.expect('+PONG\r\n');
   });
 
-  test('from commands that are too large, and their clients go on', async () => {
+  test('from oversized commands, without closing the connection', async () => {
     const server = await start({ limits: { argumentsMax: 3, bulkBytesMax: 100_000 } });
     const raw = new RawClient(server).send(`${array('SET', 'a', 'b'.repeat(200_000))}PING\r\n`);
     const hint = 'it has 200000; compress it, or split it over several keys';
@@ -406,7 +408,7 @@ describe('RespServer protects itself', () => {
     await raw.expect(`-ERR ${why} [VALUE_TOO_LARGE]\r\n+PONG\r\n`);
   });
 
-  test('from many large commands at once: who comes last is refused, and goes on', async () => {
+  test('from many concurrent large commands, by rejecting the last one', async () => {
     const server = await start({ limits: { receivedBytesMax: 1_000_000 } });
     const value = 'v'.repeat(700_000);
     const half = array('SET', 'a', value).slice(0, -10);
@@ -422,7 +424,7 @@ describe('RespServer protects itself', () => {
     await second.expect('+OK\r\n');
   });
 
-  test('from a reader that never reads', async () => {
+  test('from a client that never reads', async () => {
     const server = await start({ limits: { halfCommandMs: 200 } });
     const raw = new RawClient(server);
     raw.socket.pause();
@@ -433,7 +435,7 @@ describe('RespServer protects itself', () => {
     await until(() => server.info.connectionCount() === 0);
   });
 
-  test('from one that never reads and goes on asking', async () => {
+  test('from a client that never reads but keeps sending', async () => {
     const server = await start({ limits: { halfCommandMs: 200 } });
     const raw = new RawClient(server);
     raw.socket.pause();
@@ -445,7 +447,7 @@ describe('RespServer protects itself', () => {
     assert.equal(server.drops.slowReaders, 1);
   });
 
-  test('but not from one that reads slowly', async () => {
+  test('but not from a client that reads slowly', async () => {
     const server = await start();
     const raw = new RawClient(server);
     raw.socket.pause();
@@ -455,7 +457,7 @@ describe('RespServer protects itself', () => {
     await raw.expect(`$1048576\r\n${'b'.repeat(1024 * 1024)}\r\n`.repeat(40));
   });
 
-  test('from one that asks for more than it takes', async () => {
+  test('from a client that requests a stream and does not read it', async () => {
     const server = await start({ limits: { halfCommandMs: 100 } });
     const raw = new RawClient(server);
     raw.socket.pause();
@@ -480,7 +482,7 @@ describe('RespServer protects itself', () => {
     assert.equal(server.info.counters.connectionsRefused, 1);
   });
 
-  test('from connections that never send a command, when their room is needed', async () => {
+  test('from connections that never send a command, once the limit is reached', async () => {
     const server = await start({ limits: { connectionsMax: 3, loginMs: 0 } });
     const used = new RawClient(server).send('PING\r\n');
     await used.expect('+PONG\r\n');
@@ -509,7 +511,7 @@ describe('RespServer protects itself', () => {
     await new RawClient(server).send('PING\r\n').expect('+PONG\r\n');
   });
 
-  test('from clients that vanish in the middle', async () => {
+  test('from clients that disconnect in the middle of a command', async () => {
     const server = await start();
     for (let i = 0; i < 20; i++) {
       const raw = new RawClient(server).send('SET a 1\r\nHOLD a\r\nGET');
@@ -522,14 +524,14 @@ describe('RespServer protects itself', () => {
 });
 
 describe('RespServer starts and stops', () => {
-  test('PORT_IN_USE and BAD_OPTION say so', async () => {
+  test('a failure to listen is reported as PORT_IN_USE or BAD_OPTION', async () => {
     const { address } = await start();
     await assert.rejects(start({ address }), { code: 'PORT_IN_USE' });
-    // No machine has an address of 100::/64, which only discards (RFC 6666).
+    // No machine has an address in 100::/64, the discard-only prefix (RFC 6666).
     await assert.rejects(start({ address: '[100::1]:0' as Address }), { code: 'BAD_OPTION' });
   });
 
-  test('close answers what is in flight', async () => {
+  test('close finishes the in-flight commands', async () => {
     const server = await start();
     const raw = new RawClient(server).send('HOLD a\r\n');
     await until(() => held.size === 1);
@@ -541,7 +543,7 @@ describe('RespServer starts and stops', () => {
     await closed;
   });
 
-  test('close does not wait for ever', async () => {
+  test('close does not wait forever', async () => {
     const server = await start();
     const raw = new RawClient(server).send('HOLD a\r\n');
     await until(() => held.size === 1);

@@ -1,8 +1,8 @@
-// The Redis protocol server of one node. It accepts connections, counts for INFO, closes
-// connections with unfinished commands, and answers what is in flight before it stops.
+// The Redis protocol server of one node. It accepts connections, keeps the counters for INFO,
+// closes connections with stalled commands, and finishes in-flight commands before it stops.
 //
-// It listens before the node is ready: clients wait when they read LOADING, but report an error
-// when their connection is refused.
+// The server listens before the node is ready, because clients wait when they receive LOADING but
+// report an error when their connection is refused.
 
 import type { Server, Socket } from 'node:net';
 import { getHeapStatistics } from 'node:v8';
@@ -46,7 +46,7 @@ import { SharedSettings } from './session/shared-settings.ts';
 import { TransactionLines } from './session/transaction-lines.ts';
 
 export interface RespServerOptions {
-  /** Port 0 takes any free port; RespServer.address tells which. */
+  /** The listening address. Port 0 picks any free port, which RespServer.address reports. */
   readonly address: Address;
   readonly store: Store;
   readonly access: AccessControl;
@@ -55,14 +55,14 @@ export interface RespServerOptions {
   readonly log: Log;
   readonly limits?: Partial<RespLimits>;
   readonly redirect?: Redirect;
-  /** Classes of events, as eventClassesIn() answers them. */
+  /** The enabled classes of keyspace events, in normalized form. */
   readonly notifyKeyspaceEvents?: string;
   readonly commands?: CommandSet;
-  /** Puts TLS between the connections of the server and its listener. */
+  /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
   /** Replaces TCP as the source of connections; `guard` does not apply then. */
   readonly listen?: Listen;
-  /** While it answers false, commands without the flag `loading` get the error LOADING. */
+  /** While this returns false, commands without the flag `loading` get the error LOADING. */
   isReady?(): boolean;
 }
 
@@ -72,32 +72,38 @@ export interface RespServer {
   readonly drops: Readonly<Drops>;
   /** Number of connections whose next command waits for admission. */
   readonly waiting: number;
-  /** For the commands of a request that did not come over a connection of its own. */
+  /** Opens a session for the commands of an HTTP request, which has no Redis connection. */
   visit(from: VisitOptions): Visit;
-  /** Reserves memory for such a request; false if there is none left. Negative: releases it. */
+  /**
+   * Reserves memory for an HTTP request; returns false if none is left. Negative values release it.
+   */
   takeMemory(bytes: number): boolean;
-  /** Stops accepting, answers what is in flight and closes, after two seconds at the latest. */
+  /** Stops accepting, finishes in-flight commands and closes, after two seconds at the latest. */
   close(): Promise<void>;
 }
 
 const ALL_COMMANDS: CommandSet = { find: findCommand, run: runCommand };
 const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n';
-/** Number of refused clients that get time to read the reason. Further ones are closed at once. */
+/**
+ * Maximum number of rejected clients that get time to read the error. Others are closed
+ * immediately.
+ */
 const REFUSED_AT_ONCE_MAX = 128;
 const DRAIN_MS = 2_000;
-/** A client that does not follow a notice is cut off after this time. */
+/** A client that does not act on a maintenance notice is disconnected after this time. */
 const LEAVE_MS_MAX = 1_000;
 const LEAVE_POLL_MS = 10;
 /**
- * A client that has sent nothing for so long has followed. Who asks other nodes leaves by itself,
- * also from far away; who reconnects must wait for this node to be back.
+ * A client that has been silent this long is assumed to have acted on the notice. A client that
+ * switches to other nodes leaves on its own, even over a slow link; a client that reconnects must
+ * wait for this node to return.
  */
 const SILENCE_MS = { 'asks-others': 250, reconnects: 50 } as const;
 const SWEEPS_PER_HALF_COMMAND = 4;
-/** How often this node looks whether another one has died; half as often without clients. */
+/** Interval between checks for dead nodes; doubled while there are no clients. */
 const DEATHS_MS = 250;
 
-/** Rejects with PORT_IN_USE, or with BAD_OPTION if this machine does not have the address. */
+/** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
 export async function startRespServer(options: RespServerOptions): Promise<RespServer> {
   const server = new ListeningServer(options);
   await server.listen(options.address, options.listen ?? tcpListener(options.log, options.guard));
@@ -123,7 +129,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly drops: Drops = { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 };
   readonly #parts: ConnectionParts;
   readonly #connections = new Map<number, Connection>();
-  /** Connections that may not have sent a command, with the time of their arrival; oldest first. */
+  /** Maps connections that may not have sent a command yet to their accept time, oldest first. */
   readonly #unused = new Map<Connection, number>();
   #nextId: number;
   #refusedNow = 0;
@@ -239,12 +245,16 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#connectionOf(session)?.tell(reply);
   }
 
-  /** As in Redis, who listens to what its user may hear no more is disconnected. */
+  /**
+   * Disconnects subscribers whose user has lost the permission for their subscription, as Redis
+   * does.
+   */
   #cutOffListeners(): void {
     const listeners = this.channels.listeners() as ReadonlySet<Session>;
     for (const session of new Set([...listeners, ...this.sessions()])) {
       if (!hearsTooMuch(session, this.diagnostics.isWatching(session))) continue;
-      // A request over HTTP has no connection here.
+      // Unsubscribe explicitly, because an HTTP session has no connection here that could be
+      // closed.
       this.channels.leaveAll(session);
       this.disconnect(session);
     }
@@ -271,7 +281,8 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#noticesTimer?.cancel();
     this.#deathsTimer?.cancel();
     this.settings.close();
-    // Others hear of this node until it has closed everything, so it still listens meanwhile.
+    // Other nodes see this node as alive until it has closed everything, so it keeps listening
+    // meanwhile.
     if (this.#notices.leave()) {
       await this.#sendAway('asks-others', (session) => this.#notices.tellOfMove(session));
     }
@@ -287,8 +298,8 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   /**
-   * Gives a notice to the clients that want one, and waits until they have left or send no more.
-   * What a client sends to a connection that ends is lost, and not every client sends it again.
+   * Sends a notice to the clients that asked for notices, and waits until they have left or gone
+   * silent. Commands sent to a closing connection are lost, and not every client retries them.
    */
   async #sendAway(how: Notices['how'], notice: (session: Session) => void): Promise<void> {
     const endMs = this.clock.monotonicMs() + LEAVE_MS_MAX;
@@ -344,8 +355,8 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   /**
-   * Makes room by closing the oldest connection that has not completed any command within the time
-   * for a login. While there is room such a connection stays, because pools open them in advance.
+   * Makes room by closing the oldest connection that has not completed any command within the login
+   * timeout. Below the connection limit such connections stay, because pools open them in advance.
    */
   #closeSilentConnection(): boolean {
     for (const [connection, acceptedMs] of this.#unused) {
@@ -396,8 +407,8 @@ function firstClientId(random: Random): number {
 }
 
 /**
- * The size limit of the JavaScript heap, which holds the arguments of commands. A small node has 96
- * MB.
+ * Returns the size limit of the JavaScript heap, which holds the arguments of commands. A small
+ * node has 96 MB.
  */
 function heapBytesMax(): number {
   return getHeapStatistics().heap_size_limit;

@@ -1,4 +1,5 @@
-// Commands of one connection that change what the others mean, while those take their time.
+// Tests commands that change the meaning of other commands on the same connection while those are
+// still in flight.
 
 import { strict as assert } from 'node:assert';
 import { once } from 'node:events';
@@ -14,7 +15,7 @@ import type { RespServer, RespServerOptions } from './resp-server.ts';
 import { NodeStore } from './test-node-store.ts';
 import { startTestServer } from './test-resp-server.ts';
 
-/** Requests take several turns of the event loop. */
+/** A store whose requests take several event-loop ticks. */
 class SlowStore extends NodeStore {
   override async get(request: GetRequest): Promise<GetOutcome> {
     await new Promise((resolve) => setTimeout(resolve, 1));
@@ -27,7 +28,7 @@ class SlowStore extends NodeStore {
   }
 }
 
-/** Sends all lines in one write; answers the replies, one on each line. */
+/** Sends all lines in one write and returns the replies, joined by spaces. */
 async function talk(lines: string, options: Partial<RespServerOptions> = {}): Promise<string> {
   const server = await startTestServer({ store: new SlowStore(), ...options });
   const socket = connect(server.info.port, '127.0.0.1');
@@ -76,7 +77,7 @@ for (const [title, lines, expected] of ROWS) {
   test(title, async () => assert.equal(await talk(lines), expected));
 }
 
-test('the last of several writes of a key stands, even if the first takes longest', async () => {
+test('the last of several writes to a key wins, even if the first is slowest', async () => {
   class EverFasterStore extends NodeStore {
     #ms = 40;
 
@@ -90,7 +91,7 @@ test('the last of several writes of a key stands, even if the first takes longes
   assert.equal(await talk(lines, { store: new EverFasterStore() }), '+OK +OK +OK $1 3');
 });
 
-test('what waits for the node to start keeps its order', async () => {
+test('commands that wait for the node to start keep their order', async () => {
   let isReady = false;
   setTimeout(() => {
     isReady = true;
@@ -100,7 +101,7 @@ test('what waits for the node to start keeps its order', async () => {
   assert.equal(replies, '+OK +OK $-1 +OK +OK +QUEUED +QUEUED *2 $1 v $1 x');
 });
 
-test('commands behind a long pause are carried out after it', async () => {
+test('commands behind a long pause are executed after it', async () => {
   const real = nodeClock();
   let laterMs = 0;
   const clock: Clock = {
@@ -121,8 +122,9 @@ test('commands behind a long pause are carried out after it', async () => {
 });
 
 /**
- * Each write takes three seconds on its clock; a write of the key `lost` is not confirmed. No other
- * time passes, so no time slice ends, and the whole pipeline is read before a write is done.
+ * Returns options under which each write takes three seconds on a fake clock, and a write to the
+ * key `lost` is not confirmed. No other time passes, so no time slice ends, and the whole pipeline
+ * is read before a write finishes.
  */
 function sluggish(): Partial<RespServerOptions> {
   let nowMs = 1;
@@ -174,7 +176,7 @@ for (const [title, lines, expected] of SLUGGISH_ROWS) {
   });
 }
 
-test('messages come neither before SUBSCRIBE is answered nor within a reply', async () => {
+test('messages arrive neither before the reply to SUBSCRIBE nor inside a reply', async () => {
   const server = await startTestServer({ store: new SlowStore() });
   const listener = connect(server.info.port, '127.0.0.1');
   listener.write('HELLO 3\r\nSET k v\r\nSUBSCRIBE news\r\nPUBLISH news hello\r\nECHO end\r\n');
@@ -195,7 +197,7 @@ test('messages come neither before SUBSCRIBE is answered nor within a reply', as
   await server.close();
 });
 
-/** Each line comes from a client of its own. */
+/** Opens a separate client session. */
 function client(server: RespServer) {
   const visit = server.visit({
     account: server.info.access.newcomer,
@@ -207,7 +209,7 @@ function client(server: RespServer) {
   return { ask, leave: () => visit.end() };
 }
 
-test('CLIENT PAUSE WRITE holds up scripts, and who leaves meanwhile does nothing', async () => {
+test('CLIENT PAUSE WRITE delays scripts and drops commands of departed clients', async () => {
   const server = await startTestServer();
   const [operator, writer, leaver] = [client(server), client(server), client(server)];
   await operator.ask('CLIENT PAUSE 60000 WRITE');
@@ -228,7 +230,7 @@ test('CLIENT PAUSE WRITE holds up scripts, and who leaves meanwhile does nothing
   await server.close();
 });
 
-test('who listens is of the type pubsub, for CLIENT LIST and CLIENT KILL', async () => {
+test('a subscriber has the type pubsub in CLIENT LIST and CLIENT KILL', async () => {
   const lines = 'HELLO 3; SUBSCRIBE news; CLIENT LIST TYPE pubsub; CLIENT LIST TYPE normal';
   const replies = await talk(`${lines}; CLIENT KILL TYPE normal SKIPME no; PING`);
   assert.match(replies, /news :1 =\d+ txt:id=\d+ .* flags=P .* sub=1 [^\n]*\n =4 txt: :0 \+PONG$/s);

@@ -1,5 +1,5 @@
-// A connection without a socket for unit tests of commands. It takes lines such as `SET k "a b"`
-// and answers reply values. Like the real connection it finds the command, checks the number of
+// A connection without a socket for unit tests of commands. It accepts lines such as `SET k "a b"`
+// and returns reply values. Like the real connection, it finds the command, checks the number of
 // arguments and runs it.
 
 import { nodeClock } from '../../host/node-clock.ts';
@@ -108,7 +108,7 @@ export class TestConnection {
   }
 }
 
-/** A reply in the notation of redis-cli. */
+/** Converts a reply to the notation of redis-cli. */
 export function shown(reply: Reply): unknown {
   if (Buffer.isBuffer(reply)) return reply.toString();
   if (Array.isArray(reply)) return reply.map(shown);

@@ -31,10 +31,10 @@ const KEYSPACES = [
 
 export class NodeStore extends StartingStore {
   nowMs = 1_700_000_000_000;
-  /** Outcomes that a single healthy node never has. They answer instead of the node. */
+  /** Injected outcomes that a single healthy node never produces. They are returned instead. */
   nextRead: GetOutcome | undefined;
   nextWrites: WriteOutcome[] = [];
-  /** False makes flushes fail as they do while a node is down. */
+  /** Set to false to make flushes fail, as they do while a node is down. */
   isWhole = true;
   readonly #world: SimWorld;
   readonly #cluster: SimCluster;
@@ -53,12 +53,14 @@ export class NodeStore extends StartingStore {
     this.#cluster = cluster;
   }
 
-  /** Nothing would run the world for batched requests. They are tested in sim/. */
+  /** The fast path is disabled because nothing would run the simulation for it. sim/ tests it. */
   override get plain() {
     return NO_PLAIN_REQUESTS;
   }
 
-  /** Nothing would run the world for eviction either, so a change is only stored. */
+  /**
+   * Eviction is disabled because nothing would run the simulation for it; a change is only stored.
+   */
   override get limits(): Store['limits'] {
     return { ...NO_LIMITS, change: (change) => this.#run((node) => node.limits.change(change)) };
   }

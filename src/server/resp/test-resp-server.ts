@@ -1,4 +1,5 @@
-// Our server for one test file: on a free loopback port, with a real node on a simulated machine.
+// Starts a Kvorum Redis server for one test file, on a free loopback port, with a real node on a
+// simulated machine.
 
 import type { Address } from '../../base/ids.ts';
 import { nodeClock } from '../../host/node-clock.ts';

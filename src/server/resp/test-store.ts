@@ -99,11 +99,11 @@ export class TestGate implements Gate {
 
 export class TestStore implements Store, ClusterInfo {
   readonly cluster: ClusterInfo = this;
-  /** Of all receipts, as in a linearizable keyspace. */
+  /** The token of all receipts, as in a linearizable keyspace. */
   token: number | undefined;
   plain: PlainRequests = NO_PLAIN_REQUESTS;
   readonly keyspaces = [DEFAULT_KEYSPACE, SECOND];
-  /** Outcomes of the next requests, instead of the data. */
+  /** Injected outcomes that the next requests return instead of accessing the data. */
   nextRead: GetOutcome | undefined;
   nextWrites: WriteOutcome[] = [];
   readonly gate = new TestGate();
@@ -166,7 +166,10 @@ export class TestStore implements Store, ClusterInfo {
     return (await Promise.all(written))[0] as WriteOutcome;
   }
 
-  /** Other clients of the test write only before the read of the transaction. */
+  /**
+   * Applies a transaction without conflict checks, because other test clients write only before its
+   * read.
+   */
   async transact({ keyspace, items }: TransactionRequest): Promise<WriteOutcome> {
     const ordered = this.nextWrites.shift();
     if (ordered) return ordered;
@@ -289,7 +292,7 @@ export class TestStore implements Store, ClusterInfo {
   }
 }
 
-/** An edit as the put or delete that it comes to; undefined if it writes nothing. */
+/** Resolves an edit to the resulting put or delete; undefined if it writes nothing. */
 function plainChange(change: Exclude<Change, PutAll>, previous: LiveValue | undefined) {
   if (change.kind !== 'edit') return change;
   const { next } = edited(change, previous);
@@ -302,15 +305,15 @@ function plainChange(change: Exclude<Change, PutAll>, previous: LiveValue | unde
 type Corrected = Parameters<ExpectedAnswers['correct']>[1];
 
 /**
- * Takes plain requests for the data of a TestStore. The test decides which of them are taken, which
- * expected answers are wrong, and when each is confirmed or corrected.
+ * Serves fast-path requests from a TestStore. The test decides which requests are accepted, which
+ * expected replies are wrong, and when each is confirmed or corrected.
  */
 export class TestPlainRequests implements PlainRequests {
-  /** Each confirms or corrects one answer, in the order of the requests. */
+  /** Callbacks that each confirm or correct one reply, in request order. */
   readonly unanswered: ((outcome?: Corrected) => Promise<void>)[] = [];
   takes: () => boolean = () => true;
   isWrong: () => boolean = () => false;
-  /** Final reads are not among the unanswered ones. */
+  /** Decides whether a read is final. Final reads are not added to `unanswered`. */
   isFinal: () => boolean = () => false;
   readonly #store: TestStore;
 
@@ -366,7 +369,7 @@ export class TestPlainRequests implements PlainRequests {
     return true;
   }
 
-  /** As on a node, the delete takes effect only when it is answered. */
+  /** As on a real node, the delete takes effect only when its reply is resolved. */
   delete(keyspace: KeyspaceNumber, span: ByteSpan, answers: ExpectedAnswers): boolean {
     if (!this.takes()) return false;
     const request = {

@@ -108,7 +108,7 @@ function onDisk(body: (host: Host) => Promise<void>): Promise<void> {
   return world.settle(body(world.node('n1').boot()));
 }
 
-test('the newest of each key, cut where it was planned and where a table is full', () =>
+test("outputs hold each key's newest entry and are split as planned or when full", () =>
   onDisk(async ({ disk }) => {
     const inputs = await fill(disk);
     const result = (await runCompaction(disk, jobOf(inputs), FREE)) as CompactionDone;
@@ -129,7 +129,7 @@ test('the newest of each key, cut where it was planned and where a table is full
     ok((await disk.list()).includes(tableName(1)), 'inputs are not touched');
   }));
 
-test('a table that is full ends, as long as there are numbers', () =>
+test('a full output table is closed as long as file numbers remain', () =>
   onDisk(async ({ disk }) => {
     const inputs = await fill(disk);
     const outputs = [{ from: keyAt(0), level: 1, isBottom: false }];
@@ -139,7 +139,7 @@ test('a table that is full ends, as long as there are numbers', () =>
     equal(await generations(disk, result.tables), NEWEST);
   }));
 
-test('a removal takes what it hides, and goes itself where nothing older is left', () =>
+test('a removal deletes older entries, and is itself dropped at the bottom level', () =>
   onDisk(async ({ disk }) => {
     const inputs = [
       ...(await fill(disk)),
@@ -162,7 +162,7 @@ test('a removal takes what it hides, and goes itself where nothing older is left
     equal(entriesDropped, 1000 + 667 + 6 + 1 + 4);
   }));
 
-test('what a drop hides is left out, on its thread too', () =>
+test('entries hidden by a drop are omitted, also on the job thread', () =>
   onDisk(async (host) => {
     const inputs = await fill(host.disk);
     const range = { keyspace: 0 as KeyspaceNumber, fromSlot: 0 as Slot, toSlot: 9 as Slot };
@@ -173,7 +173,7 @@ test('what a drop hides is left out, on its thread too', () =>
     ok(tables.every(({ droppedUpTo }) => droppedUpTo === 7));
   }));
 
-test('where everything is gone there is no table', () =>
+test('no table is written if no entry remains', () =>
   onDisk(async ({ disk }) => {
     const keys = [1, 600, 1700];
     const inputs = [
@@ -187,7 +187,7 @@ test('where everything is gone there is no table', () =>
     deepEqual(await disk.list(), before);
   }));
 
-test('through the seam of jobs it gives the same', () =>
+test('running through the Jobs interface gives the same result', () =>
   onDisk(async (host) => {
     const inputs = await fill(host.disk);
     const compaction: Compaction = startCompaction(host, jobOf(inputs));
@@ -213,7 +213,7 @@ test('a cancelled compaction leaves nothing behind', () =>
     deepEqual(await disk.list(), before);
   }));
 
-test('entries that a mask replaces are left out, and so is everything of the mask', () =>
+test("the outputs omit a mask's entries and the entries that it replaces", () =>
   onDisk(async ({ disk }) => {
     const [first, , ...masks] = (await fill(disk)) as [TableInfo, ...TableInfo[]];
     const outputs = [{ from: first.firstKey, level: 20, isBottom: false }];
@@ -222,7 +222,7 @@ test('entries that a mask replaces are left out, and so is everything of the mas
     equal(await generations(disk, result.tables), NEWEST.slice(0, 1000).replaceAll(/[23]/g, ''));
   }));
 
-test('rot in an input is CORRUPTION, and leaves nothing behind', async () => {
+test('a corrupt input fails with CORRUPTION and leaves nothing behind', async () => {
   const world = new SimWorld(1);
   const machine = world.node('n1');
   const { disk } = machine.boot();
@@ -234,7 +234,7 @@ test('rot in an input is CORRUPTION, and leaves nothing behind', async () => {
   deepEqual(machine.directory.names(), before);
 });
 
-test('a full disk is DISK_FULL, and leaves nothing behind', async () => {
+test('a full disk fails with DISK_FULL and leaves nothing behind', async () => {
   const world = new SimWorld(1);
   const machine = world.node('n1');
   const { disk } = machine.boot();
@@ -248,7 +248,10 @@ test('a full disk is DISK_FULL, and leaves nothing behind', async () => {
   deepEqual(machine.directory.names(), before);
 });
 
-/** A table of 3 keys: one with its value, and two whose values are in value files 3 and 4. */
+/**
+ * Writes a table of three keys: one with an inline value, and two whose values are in value files 3
+ * and 4.
+ */
 async function fillWithPointers(disk: Disk): Promise<TableInfo> {
   const file = await disk.create(tableName(1));
   const writer = new TableWriter(file, 1, { compression: false, expectedEntries: 3 });
@@ -265,7 +268,7 @@ async function fillWithPointers(disk: Disk): Promise<TableInfo> {
   return info;
 }
 
-test('large values stay where they are, but for those in files that are given up', () =>
+test('large values are relocated only out of the value files selected for it', () =>
   onDisk(async ({ disk }) => {
     const input = await fillWithPointers(disk);
     const job = jobOf([input]);
@@ -284,7 +287,7 @@ test('large values stay where they are, but for those in files that are given up
     ok((await disk.list()).includes(valuesName(3)), 'nothing is removed here');
   }));
 
-test('a compaction that fails takes back what it moved', () =>
+test('a failed compaction deletes the value files that it wrote', () =>
   onDisk(async ({ disk }) => {
     const input = await fillWithPointers(disk);
     const before = await disk.list();

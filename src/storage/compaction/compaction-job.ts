@@ -1,7 +1,7 @@
-// The background job "compaction": merges input tables into fewer, larger ones. The outputs have
-// only the newest entry of each key. Entries that a drop hides are left out, and so are removals
+// The background job "compaction" merges input tables into fewer, larger tables. The outputs
+// contain only the newest entry of each key. Entries that a drop hides are omitted, as are removals
 // where the plan says that no older entry remains. Expired values are stripped. Large values stay
-// in their value files, except in files that are being given up.
+// in their value files, unless those files are being reclaimed.
 //
 // The job runs on the thread for background jobs. It uses only the disk, and changes only the files
 // that it creates:
@@ -9,8 +9,8 @@
 //   1 open the inputs, without a cache          3 sync each output, and the directory
 //   2 merge, and cut where the plan says        4 verify outputs before the inputs can be deleted
 //
-// A job that fails or is cancelled deletes its files. A file that cannot be deleted is in no
-// manifest, and recovery deletes it.
+// A job that fails or is cancelled deletes its files. If a file cannot be deleted, recovery deletes
+// it later because no manifest lists it.
 
 import { thenOrNow } from '../../base/maybe-promise.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
@@ -34,7 +34,7 @@ import { type OutputOrder, type Outputs, OutputTables } from './output-tables.ts
 import { PACE_BYTES } from './paced-job.ts';
 
 export interface CompactionJob extends OutputOrder {
-  /** Newer tables that stay as they are. Entries of the inputs that they replace are left out. */
+  /** Newer tables that are read but not rewritten. Input entries that they replace are omitted. */
   readonly masks: readonly TableInfo[];
   readonly verifies: 'sample' | 'all';
   /** Values that have expired by this time are stripped. */
@@ -48,24 +48,24 @@ export interface CompactionDone extends Outputs {
   /** Bytes of the input tables and of the large values that were read. */
   readonly bytesRead: number;
   readonly bytesWritten: number;
-  /** Bytes of expired values that the outputs lack. */
+  /** Bytes of expired values that were stripped from the outputs. */
   readonly bytesStripped: number;
   /**
-   * Entries that no output has: replaced by newer ones, dropped, or removals with nothing left to
-   * hide.
+   * Number of entries omitted from the outputs: overwritten entries, dropped entries, and removals
+   * with nothing left to hide.
    */
   readonly entriesDropped: number;
 }
 
 /**
- * One output in 20 is read completely; of the others only what opening reads. 5 % is enough to find
- * a failing disk.
+ * One output file in 20 is read back completely, and the others are only opened. A 5 % sample is
+ * enough to detect a failing disk.
  */
 const SAMPLE_EVERY = 20;
 
 /**
- * The outputs are durable when the promise resolves. Rejects with CORRUPTION if an input cannot be
- * read, with DISK_FULL or IO_ERROR. The inputs are never changed.
+ * Runs a compaction job. The outputs are durable when the promise resolves. Rejects with CORRUPTION
+ * if an input cannot be read, or with DISK_FULL or IO_ERROR. The inputs are never changed.
  */
 export async function runCompaction(
   disk: Disk,
@@ -130,8 +130,8 @@ async function writeMerged(
 }
 
 /**
- * The tables of a level from 1 on do not overlap and make one source. Those of level 0 overlap, so
- * each is a source of its own.
+ * Returns the merge sources. The tables of each level from 1 on do not overlap and form one source.
+ * Level-0 tables overlap, so each is a separate source.
  */
 function sourcesOf(infos: readonly TableInfo[], tables: readonly Table[]): EntryBlocks[] {
   const inputs = infos.map((info, place) => ({ info, table: tables[place] as Table }));
@@ -143,10 +143,12 @@ function sourcesOf(infos: readonly TableInfo[], tables: readonly Table[]): Entry
   });
 }
 
-/** The value of every entry of a mask. Such an entry wins the merge, but is not written. */
+/**
+ * Sentinel value for the entries of a mask table. Such an entry wins the merge, but is not written.
+ */
 const MASKED = Buffer.alloc(0);
 
-/** The entries of the mask within the key range of the inputs. */
+/** Returns a source of the mask table's entries within the key range of the inputs. */
 function maskSourceOf(mask: Table, inputs: readonly TableInfo[]): EntryBlocks {
   const keys = inputs.flatMap(({ firstKey, lastKey }) => [firstKey, lastKey]).sort(Buffer.compare);
   const cursor = mask.cursor(keys[0] as TableKey, keys.at(-1), { fillCache: false });
@@ -158,7 +160,7 @@ function maskSourceOf(mask: Table, inputs: readonly TableInfo[]): EntryBlocks {
   return { nextBlock: () => thenOrNow(cursor.nextBlock(), withoutValues) };
 }
 
-/** The entries of tables that do not overlap, one table after the other. */
+/** Concatenates the entries of non-overlapping tables. */
 class TableRow implements EntryBlocks {
   readonly #tables: readonly Table[];
   #next = 0;
@@ -189,7 +191,9 @@ class TableRow implements EntryBlocks {
   }
 }
 
-/** Reads the outputs again, as later readers will. Rejects with CORRUPTION. */
+/**
+ * Verifies the outputs by reading them back the way later readers will. Rejects with CORRUPTION.
+ */
 async function verify(
   disk: Disk,
   { tables, moved }: Outputs,
@@ -245,12 +249,12 @@ export async function runJob(
   return runCompaction(disk, { ...job, inputs: job.inputs.map(restored), outputs }, pace, filter);
 }
 
-/** Blocks of entries in ascending order of keys; undefined at the end. */
+/** A source of entry blocks in ascending key order. nextBlock() returns undefined at the end. */
 export interface EntryBlocks {
   nextBlock(): readonly TableEntry[] | undefined | Promise<readonly TableEntry[] | undefined>;
 }
 
-/** Most entries that one nextBlock() returns: about 30 KiB of small ones. */
+/** Maximum number of entries that one nextBlock() call returns: about 30 KiB if they are small. */
 const BLOCK_ENTRIES_MAX = 256;
 const NUMBER_BYTES = 6;
 
@@ -259,7 +263,7 @@ interface Run {
   block: readonly TableEntry[];
   at: number;
   head: TableEntry;
-  /** The first NUMBER_BYTES bytes of the head's key. */
+  /** The first NUMBER_BYTES bytes of the head's key, as a number. */
   number: number;
 }
 
@@ -273,7 +277,7 @@ interface Run {
  * a function call.
  */
 export class MergeCursor implements EntryBlocks {
-  /** A heap: the first run has the smallest key. */
+  /** A min-heap of the runs: the first run has the smallest key. */
   readonly #runs: Run[] = [];
   /** Sources whose next block must be read. */
   #pending: EntryBlocks[];
@@ -285,13 +289,14 @@ export class MergeCursor implements EntryBlocks {
     this.#pending = [...sources];
   }
 
-  /** Number of entries so far that were skipped because a newer one of their key exists. */
+  /** Number of entries skipped so far because a newer entry exists for their key. */
   get dropped(): number {
     return this.#dropped;
   }
 
   /**
-   * Call it again only when the previous promise has resolved. Rejects or throws as the sources do.
+   * Returns the next block of merged entries. Must not be called again before the previous promise
+   * has resolved. Propagates errors from the sources.
    */
   nextBlock(): readonly TableEntry[] | undefined | Promise<readonly TableEntry[] | undefined> {
     for (;;) {
@@ -405,7 +410,7 @@ function isBefore(one: Run, other: Run): boolean {
   return order !== 0 ? order < 0 : one.head.sequence > other.head.sequence;
 }
 
-/** The first bytes of a key as a number, which sorts as the keys do. */
+/** Returns the first bytes of a key as a number that sorts in the same order as the keys. */
 function numberOf(key: TableKey): number {
   if (key.length >= NUMBER_BYTES) return key.readUIntBE(0, NUMBER_BYTES);
   const padded = Buffer.alloc(NUMBER_BYTES);

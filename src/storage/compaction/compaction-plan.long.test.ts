@@ -21,8 +21,8 @@ const OPTIONS: PlanOptions = { fanOut: 4, tableBytesTarget: 10, lastLevel: 5 };
 const EIGHTH = 16_384 / 8;
 
 /**
- * `0 aaaaaaaa` is a table of level 0 over all slots. Each table has 10 bytes unless `bytes` says
- * otherwise.
+ * Parses a drawing into tables. For example, `0 aaaaaaaa` is a level-0 table over all slots. Each
+ * table has 10 bytes unless `bytes` says otherwise.
  */
 function drawn(drawing: string, bytes: Readonly<Record<string, number>> = {}): TableInfo[] {
   const tables: TableInfo[] = [];
@@ -161,7 +161,7 @@ for (const { name, levels, bytes, kind, inputs = '', outputs = '' } of CASES) {
   });
 }
 
-test('when levels run out, everything above the last one becomes one run', () => {
+test('when levels run out, everything above the last level becomes one run', () => {
   const levels = `0 aaaaaaaa
                   0 bbbbbbbb
                   0 cccccccc
@@ -174,7 +174,7 @@ test('when levels run out, everything above the last one becomes one run', () =>
   ok(plan?.outputs.every(({ level }) => level === 4));
 });
 
-test('removals make the last step due as if they were as large as what they free', () => {
+test('removals count towards the bottom step with the size of the data they free', () => {
   const levels = `4 aaaaaaaa
                   5 ABCDEFGH`;
   const tables = (removals: number) =>
@@ -185,7 +185,7 @@ test('removals make the last step due as if they were as large as what they free
   equal(inputsOf(planOf(tables(17))), 'ABCDEFGHa');
 });
 
-test('a removal goes at the bottom, but not under a suspect', () => {
+test('removals are dropped at the bottom level unless a suspect table overlaps', () => {
   const sound = drawn(
     `0 aaaaaaaa
      0 bbbbbbbb
@@ -210,7 +210,7 @@ test('a removal goes at the bottom, but not under a suspect', () => {
 class Model {
   readonly #options: PlanOptions;
   readonly #truth = new Map<number, number>();
-  /** Numbers of the damaged tables. */
+  /** File numbers of the corrupt tables. */
   readonly #suspects = new Set<number>();
   #drops = NO_DROPS;
   readonly #tables = new Map<number, { info: TableInfo; entries: Map<number, number> }>();
@@ -244,7 +244,8 @@ class Model {
   }
 
   /**
-   * Runs one step; returns false if there was none. `roomBytes` is the free space while it is low.
+   * Runs one compaction step and returns false if none was due. `roomBytes` is the free disk space,
+   * given only while space is low.
    */
   step(roomBytes?: number): boolean {
     const isSuspect = ({ number }: TableInfo) => this.#suspects.has(number);
@@ -284,7 +285,7 @@ class Model {
     return true;
   }
 
-  /** Deletes tables whose entries are all dropped, as the engine does. */
+  /** Drops a slot range and, like the engine, deletes tables whose entries are all dropped. */
   drop(from: number, to: number): void {
     const [fromSlot, toSlot] = [from as Slot, to as Slot];
     const keyspace = 0 as KeyspaceNumber;
@@ -333,7 +334,7 @@ class Model {
     }
   }
 
-  /** Largest number of tables that overlap at one key. */
+  /** Returns the maximum number of tables that overlap at any key. */
   depth(): number {
     const starts = this.infos.map(({ firstKey }) => placeOf(firstKey));
     return Math.max(
@@ -366,7 +367,7 @@ class Model {
 interface Load {
   readonly name: string;
   /**
-   * Number of keys. Each has a place of its own; they cover one keyspace and a part of the next.
+   * Number of keys. Each key has its own slot, so the keys cover one keyspace and part of the next.
    */
   readonly keys: number;
   readonly flushes: number;
@@ -383,7 +384,8 @@ interface Load {
 const WRITE_AMPLIFICATION_MAX = 6;
 const SPACE_AMPLIFICATION_MAX = 1.3;
 /**
- * Runs that overlap at one key: three tiers of three, the last level, and one more during a merge.
+ * Maximum number of runs that overlap at one key: three tiers of three, the last level, and one
+ * more during a merge.
  */
 const DEPTH_MAX = 12;
 
@@ -408,13 +410,14 @@ const LOADS: readonly Load[] = [
     keys: 20_000,
     flushes: 700,
     draw: (random) => (random.chance(0.9) ? random.between(0, 1_999) : random.between(0, 19_999)),
-    // Cuts are planned as if the bytes of a table were spread evenly; here they are not.
+    // Output splits are planned as if a table's bytes were spread evenly, which is not the case
+    // here.
     stepMax: 40,
   },
 ];
 
 for (const load of LOADS) {
-  test(`${load.name}: amplification is bounded, and it comes to rest`, () => {
+  test(`${load.name}: amplification is bounded and compaction terminates`, () => {
     const options: PlanOptions = { fanOut: 4, tableBytesTarget: FLUSH, lastLevel: 20 };
     const model = new Model(options);
     const random = new SimRandom(`load ${load.name}`);
@@ -443,7 +446,7 @@ for (const load of LOADS) {
   });
 }
 
-test('removals undo nothing whatever is set aside, and little is left of what was removed', () => {
+test('removed keys never reappear despite suspect tables, and their space is freed', () => {
   for (let seed = 0; seed < 8; seed++) {
     const options: PlanOptions = { fanOut: 4, tableBytesTarget: FLUSH, lastLevel: 20 };
     const model = new Model(options);
@@ -466,7 +469,7 @@ test('removals undo nothing whatever is set aside, and little is left of what wa
   }
 });
 
-test('where space is short, small steps free what was removed', () => {
+test('when space is low, small steps reclaim the space of removed keys', () => {
   const keys = 8_000;
   const options: PlanOptions = { fanOut: 4, tableBytesTarget: FLUSH, lastLevel: 20 };
   const roomBytes = 8 * FLUSH;
@@ -480,7 +483,7 @@ test('where space is short, small steps free what was removed', () => {
       while (model.step(room));
     }
     const before = model.bytes;
-    // A tenth is too little to make a normal step due.
+    // Removing a tenth of the keys is too little to trigger a normal step.
     const removed = new Set<number>();
     while (removed.size < keys / 10) removed.add(random.between(0, keys - 1));
     model.flush(removed, () => true);
@@ -492,7 +495,7 @@ test('where space is short, small steps free what was removed', () => {
   }
 });
 
-test('a table of which much was dropped is written again, of level 0 with all others', () => {
+test('a largely dropped table is rewritten, at level 0 together with the whole level', () => {
   const dropped = (columns: number) =>
     NO_DROPS.with([
       {
@@ -525,7 +528,7 @@ test('a table of which much was dropped is written again, of level 0 with all ot
   equal(inputsOf(planOf(flushed, { drops: dropped(2) })), 'ab');
 });
 
-test('drops undo nothing whatever is set aside, and are forgotten', () => {
+test('dropped keys never reappear despite suspect tables, and drops are forgotten', () => {
   for (let seed = 0; seed < 8; seed++) {
     const options: PlanOptions = { fanOut: 4, tableBytesTarget: FLUSH, lastLevel: 20 };
     const model = new Model(options);
@@ -550,7 +553,7 @@ test('drops undo nothing whatever is set aside, and are forgotten', () => {
   }
 });
 
-test('a lone table, and none, need nothing', () => {
+test('no compaction is planned for zero tables or a single table', () => {
   equal(planOf([]), undefined);
   equal(planOf(drawn('5 aaaaaaaa')), undefined);
 });

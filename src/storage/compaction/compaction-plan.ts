@@ -20,23 +20,23 @@
 //   dropped   1/fanOut of a table was dropped since it was written: it is rewritten, alone or, at
 //             level 0, with all other tables of that level
 //
-// So each byte is written once per tier and finally once together with about fanOut bytes of the
-// last level. The tables take at most 1 + 1/fanOut times the size of the last level. A read asks at
-// most fanOut - 1 tables per tier, and nearly all of them are ruled out by their filters.
+// Each byte is therefore written once per tier, and finally once more together with about fanOut
+// bytes of the last level. The tables take at most 1 + 1/fanOut times the size of the last level. A
+// read checks at most fanOut - 1 tables per tier, and their filters rule out nearly all of them.
 //
 // The only meaning of levels is age: for one key, the entry at the lower level is newer. An output
 // goes to the deepest level that is still above all older data in its region, so that free level
 // numbers do not run out.
 //
-// A removal is left out of an output at the last level unless a suspect (a damaged table that stays
-// as it is) overlaps it. This is safe because no other table can have an older entry of the key: a
-// sound table that is not an input and not deeper is newer, as are memtables; a deeper one would
-// have kept the output above the last level; and a table that becomes a suspect during the
-// compaction was one of these.
+// A removal is omitted from an output at the last level unless a suspect (a corrupt table that is
+// left untouched) overlaps it. This is safe because no other table can have an older entry for the
+// key: an intact table that is neither an input nor deeper is newer, as are memtables; a deeper
+// table would have kept the output above the last level; and a table that becomes a suspect during
+// the compaction was in one of those two groups.
 //
-// Data above the last level may make as much data in it obsolete as its own size. So the weight
-// that makes the bottom step due includes the size of large values in value files, and counts each
-// removal as an average entry of the last level, because that is what it may free.
+// Data above the last level may make an equal amount of data in the last level obsolete. The weight
+// that triggers the bottom step therefore includes the size of large values in value files, and
+// counts each removal as an average last-level entry, because that is what the removal may free.
 
 import type { DropMap } from '../drop-map.ts';
 import type { TableInfo, TableKey } from '../table-entry.ts';
@@ -56,8 +56,8 @@ import {
 
 export interface PlanOptions {
   /**
-   * Number of runs that are merged per tier, and ratio of the last level to everything above it.
-   * With 4, the tables take 1.25 times the size of the data, and reads ask few runs.
+   * Number of runs that are merged per tier, and the size ratio of the last level to everything
+   * above it. With 4, the tables take 1.25 times the size of the data, and reads check few runs.
    */
   readonly fanOut: number;
   /**
@@ -78,10 +78,13 @@ export const PLAN_DEFAULTS: PlanOptions = {
 };
 
 export interface CompactionPlan {
-  /** `relocation` is planned in relocation.ts, `reclaim` in reclaim-plan.ts, the others here. */
+  /**
+   * The kind of step. `relocation` is planned in relocation.ts, `reclaim` in reclaim-plan.ts, and
+   * the other kinds in this file.
+   */
   readonly kind: 'flushed' | 'tier' | 'bottom' | 'dropped' | 'relocation' | 'reclaim';
   readonly inputs: readonly TableInfo[];
-  /** Newer tables that stay as they are. Entries of the inputs that they replace are left out. */
+  /** Newer tables that are read but not rewritten. Input entries that they replace are omitted. */
   readonly masks?: readonly TableInfo[];
   /** Estimated size of the outputs, if it is known to be less than that of the inputs. */
   readonly neededBytes?: number;
@@ -89,17 +92,19 @@ export interface CompactionPlan {
   readonly outputs: readonly PlannedOutput[];
   /** Number of file numbers to reserve. */
   readonly numbersCount: number;
-  /** A table that reaches this size is closed, and its range continues in another one. */
+  /** Size at which an output table is closed and its range continues in a new table. */
   readonly tableBytesMax: number;
-  /** 1: the step is due; fanOut: it is late. */
+  /** How overdue the step is: 1 means just due, and fanOut means far behind. */
   readonly urgency: number;
 }
 
 export interface PlannedOutput {
-  /** First key of the range, which ends where the next one begins. */
+  /** First key of the range, which ends where the next range begins. */
   readonly from: TableKey;
   readonly level: number;
-  /** No other table can have an older entry of these keys, so removals are left out. */
+  /**
+   * Whether no other table can have an older entry for these keys, so that removals can be omitted.
+   */
   readonly isBottom: boolean;
 }
 
@@ -111,19 +116,21 @@ export interface Step {
 }
 
 /**
- * Preferred limit of a step, in tables of full size. If all data fits into it, everything is merged
- * at once.
+ * Preferred maximum size of a step, in full-size tables. If all data fits within this limit,
+ * everything is merged at once.
  */
 const STEP_TABLES_MAX = 8;
 
 export interface TablesToPlan {
   readonly sound: readonly TableInfo[];
-  /** Damaged tables. They are not compacted and may have older entries at any level. */
+  /** Corrupt tables. They are not compacted and may have older entries at any level. */
   readonly suspects: readonly TableInfo[];
   readonly drops: DropMap;
 }
 
-/** The most urgent step for the sound tables; undefined if nothing is due. */
+/**
+ * Plans the most urgent compaction step for the intact tables. Returns undefined if no step is due.
+ */
 export function planCompaction(
   { sound, suspects, drops }: TablesToPlan,
   options: PlanOptions = PLAN_DEFAULTS,
@@ -143,19 +150,22 @@ export function planCompaction(
   const plan = planned(most, stacks, options);
   if (plan.outputs.every(({ level }) => level > 0)) return plan;
   // No level is free for the output. Merging everything above the last level into one run frees
-  // them.
+  // levels.
   const inputs = sound.filter(({ level }) => level < options.lastLevel);
   return planned({ ...most, inputs }, stacks, options);
 }
 
 function flushedStep({ flushed }: TableStacks, { fanOut }: PlanOptions): Step | undefined {
   if (flushed.length < fanOut) return undefined;
-  // Squared, because every read must ask each of these tables: the step must not wait for the other
-  // kinds.
+  // The urgency is squared so that this step does not wait for other kinds, because every read must
+  // check every level-0 table.
   return { kind: 'flushed', inputs: flushed, urgency: (flushed.length / fanOut) ** 2 };
 }
 
-/** The region in which the most runs of similar density overlap; among equals the smallest step. */
+/**
+ * Returns the step for the region in which the most runs of similar density overlap. Ties go to the
+ * smallest step.
+ */
 function tierStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefined {
   let best: Step | undefined;
   for (const region of stacks.upperRegions) {
@@ -174,8 +184,8 @@ function isBetter(step: Step, other: Step | undefined): boolean {
 }
 
 /**
- * Groups of consecutive runs whose sizes round to the same power of `fanOut`. A column of 2 ×
- * `fanOut` runs is one group, whatever their sizes.
+ * Groups consecutive runs whose sizes round to the same power of `fanOut`. A column of 2 × `fanOut`
+ * runs forms one group regardless of their sizes.
  */
 function likeRuns(
   column: readonly (readonly TableInfo[])[],
@@ -208,20 +218,20 @@ function bottomStep(stacks: TableStacks, options: PlanOptions): Step | undefined
     const above = stacks.columnOf(region).flat();
     if (above.length === 0) continue;
     const inputs = [...above, ...stacks.lastIn(region)];
-    // Prefers regions with much data above little, and small steps.
+    // Prefer small steps, and regions with much data above the last level and little data in it.
     const share = stacks.weightOf(above) / bytesOf(inputs);
     const score = share * Math.min(1, small / bytesOf(inputs));
     if (score > (best?.score ?? 0)) best = { inputs, score };
   }
-  // All data above the last level is at level 0: it is merged into a run first.
+  // If all data above the last level is at level 0, merge it into a run first.
   return best === undefined
     ? { kind: 'flushed', inputs: flushed, urgency }
     : { kind: 'bottom', inputs: best.inputs, urgency };
 }
 
 /**
- * Before there is a last level, everything is merged into one. A single table without removals can
- * serve as the last level, so it stays as it is.
+ * Returns the step that merges all tables into the last level while that level is still empty. A
+ * single table without removals can serve as the last level, so it is left unchanged.
  */
 function firstBottom(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefined {
   const isAtRest = stacks.all.every(({ removals }) => removals === 0);
@@ -229,7 +239,10 @@ function firstBottom(stacks: TableStacks, { fanOut }: PlanOptions): Step | undef
   return { kind: 'bottom', inputs: stacks.all, urgency: Math.max(1, stacks.all.length / fanOut) };
 }
 
-/** The table with the largest dropped share: rewriting it costs least and frees most. */
+/**
+ * Returns the step that rewrites the table with the largest dropped fraction, which costs the least
+ * and frees the most.
+ */
 function droppedStep(
   { all, flushed }: TableStacks,
   drops: DropMap,
@@ -242,13 +255,17 @@ function droppedStep(
     if (share > (best?.share ?? 0)) best = { table, share };
   }
   if (best === undefined) return undefined;
-  // A single table of level 0 would go below the others, even if it is newer than they are.
+  // Rewrite all level-0 tables together, because a single table would move below the other level-0
+  // tables even if it is newer.
   const inputs = best.table.level === 0 ? flushed : [best.table];
   const urgency = best.share * fanOut;
   return urgency >= 1 ? { kind: 'dropped', inputs, urgency } : undefined;
 }
 
-/** Plans the outputs of a step. `regions` are their ranges; by default tables of the usual size. */
+/**
+ * Plans the outputs of a step. `regions` are the output ranges, which by default yield tables of
+ * the target size.
+ */
 export function planned(
   { kind, inputs, urgency }: Step,
   stacks: TableStacks,
@@ -277,14 +294,14 @@ export function planned(
 
 interface Level {
   readonly level: number;
-  /** Tables that do not overlap, in the order of their keys. */
+  /** The level's non-overlapping tables, in key order. */
   readonly tables: readonly TableInfo[];
 }
 
 /**
- * The current tables, and how they lie over each other in a region. The tables of each level are
- * sorted by key, so a binary search finds those within a region: planning with 100 GB of tables
- * must not delay requests.
+ * An index of the current tables by level that shows how they overlap in a region. The tables of
+ * each level are sorted by key so that a binary search finds the tables within a region, because
+ * planning with 100 GB of tables must not delay requests.
  */
 export class TableStacks {
   readonly all: readonly TableInfo[];
@@ -297,7 +314,7 @@ export class TableStacks {
   readonly aboveBytes: number;
   /** The distinct regions of all tables between level 0 and the last level. */
   readonly upperRegions: readonly Region[];
-  /** The levels from 1 on that have tables, in ascending order. */
+  /** The non-empty levels from 1 on, in ascending order. */
   readonly #levels: readonly Level[];
   readonly #lastLevel: number;
   /** Average size of an entry of the last level, large values included. */
@@ -330,15 +347,15 @@ export class TableStacks {
     this.upperRegions = [...new Map(upper.map((region) => [key(region), region])).values()];
   }
 
-  /** Tables of the last level that overlap the region. */
+  /** Returns the last-level tables that overlap the region. */
   lastIn(region: Region): readonly TableInfo[] {
     return this.#within(this.last, region);
   }
 
   /**
-   * The runs above the last level that lie completely within the region, newest first. The list
-   * starts with the oldest run and ends before the first one that reaches beyond the region. These
-   * runs can be merged with each other, or with the last level below them.
+   * Returns the runs above the last level that lie completely within the region, newest first. Runs
+   * are collected from the oldest upwards, stopping at the first run that extends beyond the
+   * region. The returned runs can be merged with each other, or with the last level below them.
    */
   columnOf(region: Region): (readonly TableInfo[])[] {
     const column: (readonly TableInfo[])[] = [];
@@ -353,8 +370,8 @@ export class TableStacks {
   }
 
   /**
-   * The deepest level at which an output of this span is still above the tables that are deeper
-   * than `level`.
+   * Returns the deepest level at which an output with this span is still above all overlapping
+   * tables that are deeper than `level`.
    */
   deepestOver(span: Span, level: number): number {
     const below = this.#levels.find(
@@ -368,8 +385,8 @@ export class TableStacks {
   }
 
   /**
-   * Size of the tables with their large values, plus the average size of an entry of the last level
-   * for each removal.
+   * Returns the size of the tables and their large values, plus the average size of a last-level
+   * entry for each removal.
    */
   weightOf(tables: readonly TableInfo[]): number {
     const removals = tables.reduce((sum, table) => sum + table.removals, 0);
@@ -377,8 +394,8 @@ export class TableStacks {
   }
 
   /**
-   * The largest number of these tables that overlap at one place. Counting levels would not do:
-   * levels have gaps.
+   * Returns the maximum number of these tables that overlap at any slot. Counting levels would be
+   * wrong, because levels have gaps.
    */
   heightOf(tables: readonly TableInfo[]): number {
     const spans = tables.map((table) => this.#spanOf(table));
@@ -400,8 +417,8 @@ export class TableStacks {
   }
 
   /**
-   * Binary search for the first table for which `isSo` is true. It must be false for all tables
-   * before it.
+   * Binary-searches for the first table that satisfies `predicate`, which must be false for all
+   * earlier tables and true for all later tables.
    */
   #firstWhere(tables: readonly TableInfo[], isSo: (span: Span) => boolean): number {
     let low = 0;
@@ -423,7 +440,7 @@ export function bytesOf(tables: readonly TableInfo[]): number {
   return tables.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
-/** Size of the tables and of the large values that they refer to. */
+/** Returns the size of the tables plus the large values that they refer to. */
 export function wholeBytesOf(tables: readonly TableInfo[]): number {
   return tables.reduce((sum, { values }) => sum + bytesOfUses(values), bytesOf(tables));
 }

@@ -1,16 +1,17 @@
-// Runs compactions, one at a time: after every flush and every compaction it plans the next step,
-// runs it as a background job, and installs the result with one change of the manifest. This keeps
-// the number of tables small and the space that they take bounded. The inputs are kept until then,
-// and as long as a reader pins them.
+// Runs compactions one at a time. After every flush and every compaction, the compactor plans the
+// next step, runs it as a background job, and installs the result with a single manifest update.
+// This keeps the number of tables small and their disk usage bounded. The inputs are kept until the
+// result is installed and no reader pins them.
 //
 // If an input cannot be read, the job fails with CORRUPTION, or with IO_ERROR for an unreadable
-// sector. The compactor then verifies the inputs one by one, marks the damaged ones as suspects and
-// continues without them, so that sound tables need not wait for a repair.
+// sector. The compactor then verifies the inputs one by one, marks the corrupt tables as suspects
+// and continues without them, so that intact tables need not wait for a repair.
 //
-// A compaction that may not fit on the disk is not started: it would take the last space from the
-// log and from flushes, only to fail. While space is low, or if no planned step fits, small steps
-// that free space are run instead (freeing-plan.ts). Tables with many dead bytes are rewritten
-// (reclaim-plan.ts) when nothing else is due, or first of all while space is low.
+// A compaction that may not fit on the disk is not started, because it would take the remaining
+// space from the log and flushes, and then fail anyway. While space is low, or if no planned step
+// fits, the compactor runs small steps that free space instead (freeing-plan.ts). Tables with many
+// dead bytes are rewritten (reclaim-plan.ts) when nothing else is due, or with top priority while
+// space is low.
 
 import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
@@ -46,7 +47,7 @@ export interface CompactorParts {
   readonly reclaimer: Reclaimer;
   /** Values of this length or more are in value files. */
   readonly largeValueBytes: number;
-  /** See Engine.setExpiryHorizon. */
+  /** Returns the time up to which expired values are stripped (see Engine.setExpiryHorizon). */
   readonly horizonMs: () => number;
   /** Disk space that one compaction may use, in bytes. */
   readonly bytesMax: () => number;
@@ -54,12 +55,12 @@ export interface CompactorParts {
   readonly isSpaceLow: () => boolean;
   /** See PacedOrder. */
   readonly leastPace: () => number;
-  /** Called in the same turn of the event loop in which the outputs replace the inputs. */
+  /** Called in the same event-loop tick in which the outputs replace the inputs. */
   readonly onCompacted: () => void;
 }
 
 export interface CompactorOptions extends PlanOptions {
-  /** How many of its outputs a compaction reads again before its inputs are deleted. */
+  /** Which outputs a compaction reads back before its inputs are deleted: all or a sample. */
   readonly verifies: CompactionJob['verifies'];
 }
 
@@ -68,18 +69,18 @@ const SPACE_RETRY_MS = 1_000;
 interface Finished {
   readonly plan: CompactionPlan;
   readonly result: CompactionDone;
-  /** The tables had all writes up to this sequence when the step was planned. */
+  /** The sequence up to which all writes were in tables when the step was planned. */
   readonly flushedSequence: number;
 }
 
-/** Size of the value files that compaction writes, in tables of the usual size. */
+/** Size of the value files that compaction writes, as a multiple of the target table size. */
 const VALUE_FILE_TABLES = 4;
 
 export class Compactor {
   readonly loop: BackgroundLoop;
   readonly #parts: CompactorParts;
   #current: { readonly compaction: Compaction; readonly plan: CompactionPlan } | undefined;
-  /** Running verification of an input of a failed compaction. */
+  /** The running job that verifies an input of a failed compaction. */
   #check: Job | undefined;
   /** A compaction whose outputs are durable but not installed yet. */
   #finished: Finished | undefined;
@@ -108,7 +109,7 @@ export class Compactor {
     };
   }
 
-  /** Cancels the running compaction and resolves when it has ended. */
+  /** Cancels the running compaction and resolves when it has finished. */
   async stop(): Promise<void> {
     const stopped = this.loop.stop();
     this.#current?.compaction.cancel();
@@ -117,8 +118,8 @@ export class Compactor {
   }
 
   /**
-   * Called when there may be something to do: a new table or a new drop. A running compaction is
-   * cancelled if one of its inputs has been dropped completely.
+   * Signals that there may be work because of a new table or a new drop. Cancels a running
+   * compaction if one of its inputs has been dropped completely.
    */
   poke(): void {
     const { settled } = this.#parts.tables.drops;
@@ -146,8 +147,8 @@ export class Compactor {
   }
 
   /**
-   * Deletes tables whose entries are all dropped, without reading them; damaged ones too. Returns
-   * whether there were any.
+   * Deletes tables whose entries are all dropped, including corrupt tables, without reading them.
+   * Returns whether any table was deleted.
    */
   async #removeDropped(): Promise<boolean> {
     const { host, onCompacted, tables } = this.#parts;
@@ -163,11 +164,14 @@ export class Compactor {
     return true;
   }
 
-  /** The steps that are due, the best one first; the others need less space. */
+  /**
+   * Returns the steps that are due, best first. The remaining steps are alternatives that need less
+   * space.
+   */
   #steps(): CompactionStep[] {
     const { isSpaceLow, options, reclaimer, tables } = this.#parts;
-    // Sound tables and suspects must be of the same set: a removal is left out where no suspect
-    // overlaps, so none may be missing.
+    // Intact tables and suspects must come from the same table set. A removal is omitted where no
+    // suspect overlaps it, so no suspect may be missing from the list.
     const sound = tables.set.sound.map(({ info }) => info);
     const suspects = tables.set.suspects.map(({ info }) => info);
     const plan = planCompaction({ sound, suspects, drops: tables.drops.settled }, options);
@@ -192,13 +196,16 @@ export class Compactor {
     return plan === undefined ? usual : { plan, givenUp: new Set() };
   }
 
-  /** Whether the step fits: its outputs are never larger than its inputs. */
+  /** Whether the step fits on the disk. Its outputs are never larger than its inputs. */
   #hasRoomFor({ plan, givenUp }: CompactionStep): boolean {
     const { inputs, neededBytes = bytesOf(inputs) } = plan;
     return neededBytes + bytesToMove(inputs, givenUp) <= this.#parts.bytesMax();
   }
 
-  /** `waiting` is a step that does not fit on the disk. */
+  /**
+   * Logs a warning when a step starts waiting for space. `waiting` is the step that does not fit on
+   * the disk, if any.
+   */
   #logMissingSpace(waiting: CompactionStep | undefined): void {
     if (waiting !== undefined && !this.#isWaitingForSpace) {
       const neededBytes = bytesOf(waiting.plan.inputs);
@@ -208,8 +215,8 @@ export class Compactor {
   }
 
   /**
-   * Resolves with undefined if the job was cancelled or an input was damaged; then a new plan is
-   * needed.
+   * Runs the step's job. Resolves with undefined if the job was cancelled or an input was corrupt,
+   * in which case a new plan is needed.
    */
   async #run({ plan, givenUp }: CompactionStep): Promise<Finished | undefined> {
     const { host, leastPace, tables } = this.#parts;
@@ -264,7 +271,7 @@ export class Compactor {
     try {
       await tables.install({ added: result.tables, removed }, installed);
     } catch (error) {
-      // The outputs do not read as they were written. The inputs still exist, so the step is
+      // The outputs do not read back as they were written. The inputs still exist, so the step is
       // planned again.
       if (hasCode(error, 'CORRUPTION')) this.#finished = undefined;
       throw error;
@@ -283,7 +290,10 @@ export class Compactor {
     host.log.info('compacted', { kind, ...counts, ...bytes });
   }
 
-  /** Verifies the inputs and marks the damaged ones as suspects. Returns whether there were any. */
+  /**
+   * Verifies the inputs and marks the corrupt tables as suspects. Returns whether any table was
+   * corrupt.
+   */
   async #markSuspects(plan: CompactionPlan): Promise<boolean> {
     const { host, tables } = this.#parts;
     const numbers = new Set(tablesReadBy(plan).map(({ number }) => number));
@@ -308,7 +318,9 @@ export class Compactor {
   }
 }
 
-/** Whether a job failed with this error because it could not read an input, not for its outputs. */
+/**
+ * Whether the job failed because it could not read an input, rather than because of its outputs.
+ */
 function isOfInput(error: unknown, plan: CompactionPlan): boolean {
   if (hasCode(error, 'CORRUPTION')) return true;
   if (!hasCode(error, 'IO_ERROR')) return false;
@@ -320,9 +332,14 @@ function tablesReadBy({ inputs, masks = [] }: CompactionPlan): TableInfo[] {
 }
 
 export interface Compaction {
-  /** Rejects as runCompaction() does, with JOB_FAILED if its thread died, or with CLOSED. */
+  /**
+   * Resolves with the job's result. Rejects like runCompaction(), with JOB_FAILED if the job's
+   * thread died, or with CLOSED.
+   */
   readonly done: Promise<CompactionResult>;
-  /** `done` then resolves with `cancelled`, unless the job has already finished. */
+  /**
+   * Cancels the job. `done` then resolves with `cancelled`, unless the job has already finished.
+   */
   cancel(): void;
 }
 

@@ -5,8 +5,8 @@
 //   obsolete   if the filter of a newer table contains its key,
 //   unflushed  if only a memtable has its key: it becomes obsolete with the next flush.
 //
-// Estimates are derived from the current tables alone, so errors do not add up and nothing has to
-// be kept over a restart.
+// Estimates are derived only from the current tables, so errors do not accumulate and nothing has
+// to be persisted across restarts.
 
 import { KeySpan } from '../engine-key.ts';
 import { NEVER } from '../expiry-filter.ts';
@@ -21,7 +21,10 @@ import { type DeadBytes, newerOver } from './reclaim-plan.ts';
 
 interface Estimate extends DeadBytes {
   readonly unflushed: number;
-  /** The estimate holds while these are unchanged and the horizon is before `nextExpiryMs`. */
+  /**
+   * The estimate stays valid while `lastSequence` and `flushedSequence` are unchanged and the
+   * horizon is before `nextExpiryMs`.
+   */
   readonly lastSequence: number;
   readonly flushedSequence: number;
   readonly nextExpiryMs: number;
@@ -34,8 +37,9 @@ export class DeadBytesEstimator {
   readonly #found = new StoredSpan();
   readonly #estimates = new Map<number, Estimate | 'unsampled'>();
   /**
-   * By table number: the table has no entry that a write up to this sequence replaced. Without
-   * this, a false positive of a filter would have the same table rewritten again and again.
+   * Maps a table number to a sequence such that the table has no entry replaced by a write up to
+   * that sequence. Without this map, a filter's false positive would cause the same table to be
+   * rewritten endlessly.
    */
   readonly #maskedUpTo = new Map<number, number>();
 
@@ -44,12 +48,12 @@ export class DeadBytesEstimator {
     this.#memtables = memtables;
   }
 
-  /** By table number. */
+  /** Maps each table number to its estimate. */
   get estimates(): ReadonlyMap<number, DeadBytes | 'unsampled'> {
     return this.#estimates;
   }
 
-  /** Sums over all sound tables. */
+  /** Returns the sums of the estimates of all intact tables. */
   totals(): { readonly dead: number; readonly unflushed: number } {
     let dead = 0;
     let unflushed = 0;
@@ -62,12 +66,12 @@ export class DeadBytesEstimator {
     return { dead, unflushed };
   }
 
-  /** Records that the tables lack all entries that writes up to `sequence` replaced. */
+  /** Records that the tables no longer contain any entry that a write up to `sequence` replaced. */
   recordMasked(tables: readonly TableInfo[], sequence: number): void {
     for (const { number } of tables) this.#maskedUpTo.set(number, sequence);
   }
 
-  /** Forgets tables that are gone. Returns the numbers of the tables that need a new estimate. */
+  /** Forgets deleted tables. Returns the numbers of the tables that need a new estimate. */
   outdated(horizonMs: number): number[] {
     const numbers = new Set(this.#tables.set.sound.map(({ info }) => info.number));
     for (const known of [this.#estimates, this.#maskedUpTo]) {
@@ -85,7 +89,7 @@ export class DeadBytesEstimator {
     });
   }
 
-  /** Updates the estimates of those of the tables that still exist. */
+  /** Updates the estimates of the given tables, skipping tables that have been deleted. */
   update(numbers: readonly number[], horizonMs: number): void {
     const sound = new Map(this.#tables.set.sound.map((table) => [table.info, table]));
     const infos = [...sound.keys()];

@@ -1,18 +1,18 @@
-// Decides what to compact while disk space is low. The usual plan waits until the levels above the
-// last one have a quarter of its size, and merges a large table with everything below it. A nearly
-// full disk has no room for that, and as writes are refused, the usual plan would never become due.
+// Decides what to compact while disk space is low. The normal planner waits until the upper levels
+// reach a quarter of the last level's size, and then merges a large table with everything below it.
+// A nearly full disk has no room for that, and because writes are rejected, the normal plan would
+// never become due.
 //
-// So this plan assumes that every entry above the last level makes one in it obsolete, as a removal
-// does, and its steps are as small as possible. For that, tables are cut along a grid of regions,
-// each small enough that all its data can be merged in one step:
+// This planner therefore assumes that every entry above the last level makes one last-level entry
+// obsolete, as a removal does, and keeps its steps as small as possible. To do so, it splits tables
+// along a grid of regions, each small enough that all its data can be merged in one step:
 //
 //   merge   merges a region into the last level if that frees enough, or if too many runs overlap;
 //           the region with the largest share of entries above the last level comes first
 //   flush   merges the oldest tables of level 0 into a run that is cut along the grid
 //   split   rewrites a larger table, cut along the grid
 //
-// Each step leaves less data above the last level, or smaller tables there, so the steps come to an
-// end.
+// Each step leaves less data or smaller tables above the last level, so the process terminates.
 
 import type { TableInfo } from '../table-entry.ts';
 import {
@@ -27,21 +27,21 @@ import {
 import { meets, type Region, regionOf, spanOf, splitIntoRegions } from './key-region.ts';
 
 /**
- * A merge is due if there is one entry above the last level for this many in it: it frees 3 % of
- * what it reads.
+ * Maximum ratio of last-level entries to entries above them at which a merge is due. At this ratio,
+ * the merge frees 3 % of what it reads.
  */
 const ENTRIES_BELOW_MAX = 32;
 /**
- * This many overlapping runs above the last level are merged even if that frees nothing, so that
- * free level numbers do not run out.
+ * Number of overlapping runs above the last level at which they are merged even if that frees
+ * nothing, so that free level numbers do not run out.
  */
 const RUNS_MAX = 4;
-/** Size of a region of the grid, in tables of the usual size. */
+/** Size of a grid region, as a multiple of the target table size. */
 const TABLES_OF_GRID = 2;
 
 /**
- * The next step that needs at most `roomBytes` and frees space, itself or through the steps after
- * it; undefined if there is none.
+ * Plans the next step that needs at most `roomBytes` and frees space, either directly or by
+ * enabling later steps. Returns undefined if there is no such step.
  */
 export function planFreeing(
   { sound, suspects }: Pick<TablesToPlan, 'sound' | 'suspects'>,
@@ -55,7 +55,7 @@ export function planFreeing(
   for (const step of [flushedStep(stacks, roomBytes), splitStep(stacks, roomBytes, grid)]) {
     if (step === undefined) continue;
     const plan = planned(step, stacks, options, within(grid, step.inputs));
-    // Otherwise no level is free for the output, and other tables must be merged first.
+    // An output at level 0 means that no level is free, so other tables must be merged first.
     if (plan.outputs.every(({ level }) => level > 0)) return plan;
   }
   return undefined;
@@ -63,7 +63,7 @@ export function planFreeing(
 
 function mergeStep(stacks: TableStacks, roomBytes: number): Step | undefined {
   let best: { readonly inputs: readonly TableInfo[]; readonly share: number } | undefined;
-  // A table of the last level may cover a larger region than those above it.
+  // A last-level table may cover a larger region than the tables above it.
   for (const region of [...stacks.upperRegions, ...stacks.last.map(regionOf)]) {
     const column = stacks.columnOf(region);
     const above = column.flat();
@@ -77,7 +77,10 @@ function mergeStep(stacks: TableStacks, roomBytes: number): Step | undefined {
   return best && { kind: 'bottom', inputs: best.inputs, urgency: 1 };
 }
 
-/** The oldest tables of level 0 that fit. Others would end up below older tables. */
+/**
+ * Returns a step for the oldest level-0 tables that fit. Choosing newer tables would put them below
+ * older tables.
+ */
 function flushedStep({ flushed }: TableStacks, roomBytes: number): Step | undefined {
   const inOrder = flushed.toSorted((a, b) => a.sequenceMax - b.sequenceMax);
   let bytes = 0;
@@ -101,7 +104,7 @@ function splitStep(
   return coarse && { kind: 'tier', inputs: [coarse], urgency: 1 };
 }
 
-/** The regions of the grid that any of the tables overlaps. */
+/** Returns the grid regions that any of the tables overlaps. */
 function within(grid: readonly Region[], tables: readonly TableInfo[]): Region[] {
   const spans = tables.map(spanOf);
   return grid.filter((region) => spans.some((span) => meets(span, region)));

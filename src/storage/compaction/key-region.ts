@@ -1,15 +1,15 @@
-// Regions of the key space: halves, quarters, eighths and so on of all (keyspace, slot) pairs, so
-// any two regions are either nested or disjoint. Tables are cut at the boundaries of regions, so a
-// large table covers whole smaller ones. It is merged with exactly the tables that it covers, and a
-// step never grows into neighbouring regions (the shards of Cassandra's unified strategy do the
-// same).
+// Regions of the key space are its halves, quarters, eighths and so on, over all (keyspace, slot)
+// pairs, so any two regions are either nested or disjoint. Tables are split at region boundaries,
+// so a large table covers smaller tables completely. It is merged with exactly the tables that it
+// covers, and a compaction step never grows into neighbouring regions (like the shards of
+// Cassandra's unified compaction strategy).
 //
 //   |               |               |      2 tables of a young run
 //   |       |       |       |       |      4 of an older one, twice as dense
 //   |   |   |   |   |   |   |   |   |      8 of the oldest
 //
-// A place is the number keyspace · 2^14 + slot. Slots are hashes of keys, so the bytes of a table
-// are spread evenly over its places.
+// A place is the global index of a slot: keyspace · 2^14 + slot. Slots are hashes of keys, so the
+// bytes of a table are spread evenly over its slots.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import type { SlotRange } from '../engine.ts';
@@ -17,10 +17,10 @@ import type { TableInfo } from '../table-entry.ts';
 import { TABLE_KEY_PREFIX_BYTES, type TableKey } from '../table-entry.ts';
 
 const SLOT_BITS = 14;
-/** 256 keyspaces of 2^14 slots. */
+/** Number of bits in a global slot index: 256 keyspaces of 2^14 slots. */
 const PLACE_BITS = 8 + SLOT_BITS;
 
-/** A half-open range of places: `to` is not included. */
+/** A half-open range of global slot indexes: `to` is not included. */
 export interface Span {
   readonly from: number;
   readonly to: number;
@@ -35,7 +35,7 @@ export function placeOf(key: TableKey): number {
   return (((key[0] as number) << SLOT_BITS) | key.readUInt16BE(1)) >>> 0;
 }
 
-/** The smallest key of a place. */
+/** Returns the smallest table key in the slot with this global index. */
 export function keyAt(place: number): TableKey {
   const key = Buffer.alloc(TABLE_KEY_PREFIX_BYTES);
   key[0] = place >>> SLOT_BITS;
@@ -43,7 +43,7 @@ export function keyAt(place: number): TableKey {
   return key;
 }
 
-/** The smallest region that contains the whole table. */
+/** Returns the smallest region that contains the whole table. */
 export function regionOf({ firstKey, lastKey }: TableInfo): Region {
   const first = placeOf(firstKey);
   const bits = 32 - Math.clz32(first ^ placeOf(lastKey));
@@ -59,7 +59,7 @@ export function meets(one: Span, other: Span): boolean {
   return one.from < other.to && other.from < one.to;
 }
 
-/** Estimated size of the part of the table that lies in the span. */
+/** Returns the estimated size of the part of the table that lies in the span. */
 export function bytesWithin(table: TableInfo, { from, to }: Span): number {
   const own = spanOf(table);
   const both = common(own, { from, to });
@@ -67,7 +67,7 @@ export function bytesWithin(table: TableInfo, { from, to }: Span): number {
   return shared <= 0 ? 0 : (table.bytes * shared) / (own.to - own.from);
 }
 
-/** The smallest span that contains the parts of these tables within the region. */
+/** Returns the smallest span that contains the parts of these tables within the region. */
 export function spanWithin(tables: readonly TableInfo[], region: Region): Span {
   const spans = tables.map(spanOf).filter((span) => meets(span, region));
   const from = Math.min(...spans.map((span) => span.from));
@@ -84,17 +84,18 @@ export function spanOfSlots({ keyspace, fromSlot, toSlot }: SlotRange): Span {
   return { from: first + fromSlot, to: first + toSlot + 1 };
 }
 
-/** Intersection of two spans. If they are disjoint, `from` is not less than `to`. */
+/** Returns the intersection of two spans. If they are disjoint, `from` is not less than `to`. */
 export function common(one: Span, other: Span): Span {
   return { from: Math.max(one.from, other.from), to: Math.min(one.to, other.to) };
 }
 
 /**
- * Divides the tables into regions, each with about `bytesTarget` bytes of them or with a single
- * place.
+ * Divides the tables' key range into regions that each hold about `bytesTarget` bytes or consist of
+ * a single slot.
  */
 export function splitIntoRegions(tables: readonly TableInfo[], bytesTarget: number): Region[] {
-  // A region of up to 1.5 targets is not split: its halves would be further from the target.
+  // A region of up to 1.5 times the target size is not split, because its halves would be further
+  // from the target.
   const bytesMax = 1.5 * bytesTarget;
   const halved = (region: Region): Region[] => {
     const bytes = tables.reduce((sum, table) => sum + bytesWithin(table, region), 0);

@@ -55,7 +55,7 @@ for (const [sources, merged] of CASES) {
   });
 }
 
-test('what is in memory comes at once', () => {
+test('blocks in memory are merged synchronously', () => {
   const cursor = new MergeCursor([source('a1 b1|'), source('a2|')]);
   let count = 0;
   for (let block = cursor.nextBlock(); block !== undefined; block = cursor.nextBlock()) {
@@ -65,12 +65,12 @@ test('what is in memory comes at once', () => {
   equal(cursor.dropped, 1);
 });
 
-test('a source that fails fails the merge', async () => {
+test('an error in a source fails the merge', async () => {
   const failing = { nextBlock: () => Promise.reject(new Error('unreadable')) };
   await rejects(all(new MergeCursor([source('a1'), failing])), /unreadable/);
 });
 
-test('random sources, against a map', async () => {
+test('merging random sources agrees with a Map', async () => {
   for (let seed = 0; seed < 30; seed++) {
     const random = new SimRandom(seed);
     const newest = new Map<string, number>();

@@ -1,6 +1,6 @@
-// The output of a compaction: tables that are cut where the plan says, and value files with the
-// values that it moves. At most one file of each type is open at a time. Dropped entries and
-// removals that have nothing left to hide are filtered out here, and expired values are stripped.
+// Writes the output of a compaction: tables that are split as planned, and value files with the
+// relocated values. At most one file of each type is open at a time. Dropped entries and removals
+// that have nothing left to hide are filtered out here, and expired values are stripped.
 
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { type Drop, type DropMap, NO_DROPS } from '../drop-map.ts';
@@ -16,12 +16,12 @@ import {
 import { type MovedValues, ValueMover, type ValueMoves } from '../values/value-mover.ts';
 import type { PlannedOutput } from './compaction-plan.ts';
 
-/** The part of a compaction's order that determines its outputs. */
+/** The part of a compaction job that determines its outputs. */
 export interface OutputOrder {
   readonly inputs: readonly TableInfo[];
   /** The key ranges of the output tables, in ascending order, with their levels. */
   readonly outputs: readonly PlannedOutput[];
-  /** A table that reaches this size is closed, and its range continues in another one. */
+  /** Size at which an output table is closed and its range continues in a new table. */
   readonly tableBytesMax: number;
   /**
    * First file number of the outputs. `numbersCount` numbers from here on are reserved for this
@@ -31,18 +31,18 @@ export interface OutputOrder {
   readonly numbersCount: number;
   readonly moves: ValueMoves;
   /**
-   * Tables of this level and deeper ones are compressed. The others will soon be read and
-   * rewritten.
+   * The first level whose tables are compressed. Tables at shallower levels are not, because they
+   * will soon be read and rewritten.
    */
   readonly compressedFromLevel: number;
-  /** Entries that these drops hide are left out. */
+  /** The drops to apply. Entries that they hide are omitted. */
   readonly drops: readonly Drop[];
   /** `drops` contains all drops up to this sequence. */
   readonly droppedUpTo: number;
 }
 
 export interface Outputs {
-  /** In the order of their keys. */
+  /** The output tables, in key order. */
   readonly tables: readonly TableInfo[];
   readonly moved: MovedValues;
 }
@@ -58,7 +58,7 @@ export class OutputTables {
   readonly #infos: TableInfo[] = [];
   /** Index in `job.outputs` of the range that is being written. */
   #range = 0;
-  /** First key of the next range; undefined in the last one. */
+  /** First key of the next range; undefined while the last range is being written. */
   #nextFrom: TableKey | undefined;
   #file: DiskFile | undefined;
   #writer: TableWriter | undefined;
@@ -81,7 +81,10 @@ export class OutputTables {
     return this.#mover.bytesRead;
   }
 
-  /** Adds an entry. If it returns a promise, await it before adding the next one. */
+  /**
+   * Adds an entry. If this returns a promise, the caller must await it before adding the next
+   * entry.
+   */
   add(entry: TableEntry): void | Promise<void> {
     if (this.#isBeyondRange(entry)) return this.#addToItsRange(entry);
     const isDone = entry.kind === REMOVAL && this.#output.isBottom;
@@ -133,7 +136,7 @@ export class OutputTables {
     await (await this.#begin()).add(entry);
   }
 
-  /** All outputs are durable when the promise resolves. */
+  /** Finishes all outputs, which are durable when the promise resolves. */
   async finish(): Promise<Outputs> {
     const moved = await this.#mover.finish();
     await this.#end();
@@ -141,7 +144,7 @@ export class OutputTables {
     return { tables: this.#infos, moved };
   }
 
-  /** Deletes all outputs, as far as possible. */
+  /** Deletes all outputs on a best-effort basis. */
   async remove(): Promise<void> {
     await this.#mover.remove();
     const unremoved = (): undefined => undefined;

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Clock, Jobs, Timer } from '../../host/host.ts';
 import { nextPace, PACE_START, PACE_WINDOW_MS, paceOfWrites, startPacedJob } from './paced-job.ts';
 
-/** A clock that the test advances, and whose timers fire as late as the test says. */
+/** A manually advanced clock whose timers fire with a delay that the test chooses. */
 class LateClock implements Clock {
   #nowMs = 0;
   #timer: { readonly dueMs: number; readonly run: () => void } | undefined;
@@ -42,7 +42,7 @@ class LateClock implements Clock {
     return this.#timer !== undefined;
   }
 
-  /** Advances the clock by this many windows of the pace. */
+  /** Advances the clock by the given number of pacing windows. */
   pass(windows: number, latenessMs: number): void {
     for (const endMs = this.#nowMs + windows * PACE_WINDOW_MS; this.#nowMs < endMs; ) {
       const timer = this.#timer;
@@ -53,7 +53,7 @@ class LateClock implements Clock {
   }
 }
 
-/** Jobs that end when the test ends them. */
+/** Returns fake jobs that record their pace and run until the test cancels them. */
 function recorded() {
   const paces: number[] = [];
   const { promise, resolve } = Promise.withResolvers<unknown>();
@@ -69,7 +69,7 @@ function recorded() {
   return { jobs, paces };
 }
 
-test('late timers halve the pace of a job, those in time raise it, window by window', async () => {
+test("in each window, late timers halve a job's pace and punctual timers raise it", async () => {
   const clock = new LateClock();
   const { jobs, paces } = recorded();
   const job = startPacedJob({ jobs, clock }, { name: 'scrub', order: {} });
@@ -94,7 +94,7 @@ function after(windows: number, latenessMs: number, from = PACE_START): number {
   return pace;
 }
 
-test('calm raises the pace to its limit, lateness halves it down to its minimum', () => {
+test('the pace rises to its maximum without lag and falls to its minimum with lag', () => {
   ok(nextPace(PACE_START, CALM_MS) > PACE_START);
   equal(nextPace(PACE_START, LATE_MS), PACE_START / 2);
   const most = after(100, CALM_MS);
@@ -105,7 +105,7 @@ test('calm raises the pace to its limit, lateness halves it down to its minimum'
   ok(after(45, CALM_MS, least) === most, 'and four and a half calm seconds lead back');
 });
 
-test('however late timers are, a job keeps up with the writes, from its start on', () => {
+test('a job keeps up with writes from its start, however late timers are', () => {
   const clock = new LateClock();
   const { jobs, paces } = recorded();
   let bytesPerMs = 100_000;

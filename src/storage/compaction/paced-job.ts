@@ -1,7 +1,7 @@
-// Runs a background job (a flush, a compaction, or the verification of a file) at a pace that
-// depends on the latency of requests. Latency is estimated by how late timers fire on the main
-// thread: a request would have waited as long. Where processors are plenty, a job soon runs at full
-// speed. Where they are scarce it takes a tenth of one, or what it needs to keep up with writes.
+// Runs a background job (a flush, a compaction or a file verification) at a rate that adapts to
+// request latency. Latency is estimated from how late timers fire on the main thread, because a
+// request would have waited just as long. With spare CPU capacity, a job soon runs at full speed.
+// When CPU is scarce, it uses a tenth of a core, or as much as it needs to keep up with writes.
 
 import type { Clock, Jobs, Timer } from '../../host/host.ts';
 
@@ -15,7 +15,7 @@ export interface PacedOrder {
   /** Name of the job. */
   readonly name: string;
   readonly order: unknown;
-  /** Called regularly: the bytes a second that the job may not fall below. */
+  /** Returns the job's minimum rate in bytes per second. Called periodically. */
   readonly leastPace?: () => number;
 }
 
@@ -35,7 +35,10 @@ export function startPacedJob(
   return { done: job.done.finally(stop), cancel: () => job.cancel() };
 }
 
-/** Calls `tell` with the greatest lateness of each window. Returns a function that stops it. */
+/**
+ * Calls `report` with the maximum timer lateness of each window. Returns a function that stops the
+ * measurement.
+ */
 function watchLateness(clock: Clock, tell: (latenessMs: number) => void): () => void {
   let latestMs = 0;
   let windowFromMs = clock.monotonicMs();
@@ -62,29 +65,42 @@ function watchLateness(clock: Clock, tell: (latenessMs: number) => void): () => 
  */
 export const PACE_WINDOW_MS = 100;
 
-/** Timers count whole milliseconds, so that one is late by up to 1 ms without any cause. */
+/**
+ * Maximum timer lateness that is tolerated. Timers have millisecond resolution, so they can be up
+ * to 1 ms late without any load.
+ */
 const LATENESS_MS_TARGET = 2;
 
 const MIB = 1024 * 1024;
-/** A tenth of what a thread can merge (40 to 100 MiB a second). */
+/**
+ * Minimum pace in bytes per second: a tenth of what one thread can merge (40 to 100 MiB per
+ * second).
+ */
 const PACE_MIN = 4 * MIB;
-/** More than a thread can merge, so effectively no limit. */
+/**
+ * Maximum pace in bytes per second. It is more than one thread can merge, so it is effectively no
+ * limit.
+ */
 const PACE_MAX = 256 * MIB;
-/** From PACE_MIN to PACE_MAX in four and a half seconds without late timers. */
+/**
+ * Factor by which the pace grows per window. Without late timers, it goes from PACE_MIN to PACE_MAX
+ * in 4.5 seconds.
+ */
 const PACE_GROWTH = 1.1;
 
 /** Initial pace in bytes per second. */
 export const PACE_START = 8 * MIB;
 
 /**
- * Bytes between two calls of JobPace.spend(). They take about a millisecond: a request that finds
- * no free processor waits no longer for the job.
+ * Number of bytes that a job processes between calls to JobPace.spend(). That takes about a
+ * millisecond, which bounds how long a request waits for the job when no core is free.
  */
 export const PACE_BYTES = 64 * 1024;
 
 /**
- * The next pace in bytes per second: halved when timers were late, otherwise raised by a tenth. It
- * is called once per window, so that the effect of one change is seen before the next.
+ * Returns the next pace in bytes per second: halved if timers were late, otherwise raised by a
+ * tenth. Called once per window, so that the effect of one change is observed before the next
+ * change.
  */
 export function nextPace(pace: number, latenessMs: number): number {
   if (latenessMs > LATENESS_MS_TARGET) return Math.max(PACE_MIN, pace / 2);
@@ -92,14 +108,14 @@ export function nextPace(pace: number, latenessMs: number): number {
 }
 
 /**
- * A flush is over when the next memtable is a quarter full, and compactions write each byte about
- * four times.
+ * Ratio of a job's minimum pace to the write rate. At this ratio a flush finishes when the next
+ * memtable is a quarter full, and compactions, which write each byte about four times, keep up.
  */
 const PACE_PER_WRITTEN_BYTE = 4;
 
 /**
- * Returns a function that tells the pace at which jobs keep up with the writes since it was last
- * asked. `bytesWritten` tells all that the log has written.
+ * Returns a function that computes the pace at which jobs keep up with the writes since its
+ * previous call. `bytesWritten` returns the total number of bytes that the log has written.
  */
 export function paceOfWrites(clock: Clock, bytesWritten: () => number): () => number {
   let seen = { atMs: clock.monotonicMs(), bytes: bytesWritten(), pace: 0 };

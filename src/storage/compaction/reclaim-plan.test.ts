@@ -6,7 +6,7 @@ import { type DeadBytes, newerOver, planReclaim } from './reclaim-plan.ts';
 
 const OPTIONS = { tableBytesTarget: 6_400 };
 
-/** Tables with greater numbers have newer writes. */
+/** Returns table metadata in which a higher table number means newer writes. */
 function tableOf(number: number, level: number, rest: Partial<TableInfo> = {}): TableInfo {
   return {
     ...{ number, level, bytes: 6_000, entries: 60, removals: 0, values: [], droppedUpTo: 0 },
@@ -20,7 +20,7 @@ function planFor(sound: TableInfo[], first: Partial<DeadBytes>, isIdle = false) 
   return planReclaim({ sound, dead, isIdle }, OPTIONS);
 }
 
-test('a table is rewritten when that frees enough for what it writes', () => {
+test('a table is rewritten only if that frees enough relative to the bytes written', () => {
   const isDue = (table: TableInfo, expired: number, isIdle = false) => {
     return planFor([table], { expired }, isIdle) !== undefined;
   };
@@ -32,7 +32,7 @@ test('a table is rewritten when that frees enough for what it writes', () => {
   deepEqual([isDue(pointers, 99), isDue(pointers, 100)], [false, true]);
 });
 
-test('newer tables are read only for obsolete entries, and only if that pays', () => {
+test('newer tables are read only for obsolete entries, and only if it is worthwhile', () => {
   const [old, tombstones] = [tableOf(1, 20), tableOf(2, 0, { bytes: 300 })];
   const plan = planFor([old, tombstones], { obsolete: 5_000 });
   deepEqual([plan?.inputs, plan?.masks, plan?.outputs[0]?.level], [[old], [tombstones], 20]);

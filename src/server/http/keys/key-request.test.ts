@@ -13,7 +13,7 @@ const TEXT = encodeContext(VECTOR, DEFAULT_KEYSPACE.number);
 const isBadRequest = (error: unknown) =>
   error instanceof ProblemError && error.problem.code === 'BAD_REQUEST';
 
-test('what a write has seen, and on which condition', () => {
+test('the context and condition of a write are parsed from its headers', () => {
   const nothing = { context: undefined, condition: undefined };
   const cases = [
     [{}, nothing],
@@ -26,7 +26,7 @@ test('what a write has seen, and on which condition', () => {
   for (const [headers, seen] of cases) deepEqual(writeGuardIn(headers, DEFAULT_KEYSPACE), seen);
 });
 
-test('headers that would not be heeded are refused', () => {
+test('headers that would be ignored are rejected', () => {
   refuseUnheeded({ 'x-kvorum-context': TEXT, 'content-type': 'a/b', 'x-request-id': '1' });
   refuseUnheeded({ 'content-encoding': 'Identity' });
   for (const headers of [
@@ -39,7 +39,7 @@ test('headers that would not be heeded are refused', () => {
   }
 });
 
-test('headers that contradict each other, or are none of ours, are refused', () => {
+test('contradictory headers and unsupported entity tags are rejected', () => {
   const cases = [
     { 'x-kvorum-context': TEXT, 'if-match': `"${TEXT}"` },
     { 'if-match': '*', 'if-none-match': '*' },
@@ -50,7 +50,7 @@ test('headers that contradict each other, or are none of ours, are refused', () 
   for (const headers of cases) throws(() => writeGuardIn(headers, DEFAULT_KEYSPACE), isBadRequest);
 });
 
-test('a context that was cut, made up, or is of another keyspace is BAD_CONTEXT', () => {
+test('a truncated, invented or foreign-keyspace context is BAD_CONTEXT', () => {
   const elsewhere = encodeContext(VECTOR, 1 as KeyspaceNumber);
   for (const context of [TEXT.slice(1), 'AAAA', '', elsewhere]) {
     for (const headers of [{ 'x-kvorum-context': context }, { 'if-match': `"${context}"` }]) {
@@ -63,7 +63,7 @@ test('a context that was cut, made up, or is of another keyspace is BAD_CONTEXT'
   }
 });
 
-test('an answer is known by its tag alone', () => {
+test('read conditions depend only on the entity tag', () => {
   const tag = tagOf(VECTOR, DEFAULT_KEYSPACE);
   equal(tag, `"${TEXT}"`);
   const other = '"other"';

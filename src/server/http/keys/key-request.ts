@@ -1,13 +1,13 @@
-// Reads from a request which key it addresses, what the client has seen of it, and under which
-// condition it writes.
+// Parses a key request: the key that it addresses, the context that the client has seen, and the
+// condition of a write.
 //
 //   X-Kvorum-Context: c         replaces what c covers; other values become siblings
 //   If-Match: "c"               the same, but fails with 412 if anything else was written since
 //   If-Match: *                 writes only if there is a value
 //   If-None-Match: *            writes only if there is none
 //
-// A read accepts the last three as well: see readCondition. An entity tag is the context of the
-// answer in quotes, because two answers with the same context are equal.
+// A read accepts the last three as well: see readCondition. An entity tag is the response's context
+// in quotes, because two responses with the same context are equal.
 
 import {
   type Condition,
@@ -35,7 +35,7 @@ export interface WriteGuard {
 
 const BASE64URL = /^[A-Za-z0-9_-]*$/;
 
-/** The key in a path as bytes. Throws BAD_REQUEST. */
+/** Decodes the key in a path into bytes. Throws BAD_REQUEST. */
 export function keyIn(text: string, encoding: 'utf8' | 'base64url' = 'utf8'): Buffer {
   if (encoding === 'utf8') return Buffer.from(text);
   if (!BASE64URL.test(text)) {
@@ -44,7 +44,7 @@ export function keyIn(text: string, encoding: 'utf8' | 'base64url' = 'utf8'): Bu
   return Buffer.from(text, 'base64url');
 }
 
-/** The consistency level in the query parameter `r` or `w`. Throws BAD_REQUEST. */
+/** Parses the consistency level in the query parameter `r` or `w`. Throws BAD_REQUEST. */
 export function levelGiven(
   name: 'r' | 'w',
   text: string | undefined,
@@ -54,15 +54,15 @@ export function levelGiven(
   throw badRequest(`${name} cannot be "${text}"`, `${levelRule(name)}.`);
 }
 
-/** The context that the answer to a read must cover. Throws BAD_CONTEXT. */
+/** Parses the context that the response to a read must cover. Throws BAD_CONTEXT. */
 export function contextIn(headers: KeyHeaders, { number }: Keyspace): VersionVector | undefined {
   const context = headerOf(headers, 'x-kvorum-context');
   return context === undefined ? undefined : decodeContext(context, number);
 }
 
 /**
- * The context and condition of a write. Throws BAD_CONTEXT, or BAD_REQUEST if headers contradict
- * each other.
+ * Parses the context and condition of a write. Throws BAD_CONTEXT, or BAD_REQUEST if headers
+ * contradict each other.
  */
 export function writeGuardIn(headers: KeyHeaders, { number }: Keyspace): WriteGuard {
   const context = headerOf(headers, 'x-kvorum-context');
@@ -89,9 +89,9 @@ export function tagOf(context: VersionVector, { number }: Keyspace): string {
 }
 
 /**
- * Refuses headers that would otherwise be ignored: unknown ones of ours, because with a misspelt
- * context a write would replace values that its client has not seen, and standard ones that change
- * the meaning of a PUT. Throws BAD_REQUEST.
+ * Throws BAD_REQUEST for headers that would otherwise be ignored: unknown X-Kvorum-* headers,
+ * because with a misspelled context header a write would replace values that its client has not
+ * seen, and standard headers that change the meaning of a PUT.
  */
 export function refuseUnheeded(headers: KeyHeaders): void {
   for (const name of Object.keys(headers)) {
@@ -133,7 +133,7 @@ function contextOfTag(header: string): string {
   );
 }
 
-/** Removes the mark for a weak tag, which proxies add when they compress an answer. */
+/** Removes the weak-tag prefix, which proxies add when they compress a response. */
 function strong(tag: string): string {
   return tag.startsWith('W/') ? tag.slice(2) : tag;
 }

@@ -24,15 +24,15 @@ const CASES: readonly [range: string | undefined, wanted: unknown][] = [
 ];
 
 for (const [range, wanted] of CASES) {
-  test(`${range} of ten bytes`, () => deepEqual(rangeIn({ range }, TAG, 10), wanted));
+  test(`parses ${range} for 10 bytes`, () => deepEqual(rangeIn({ range }, TAG, 10), wanted));
 }
 
-test('of an empty value there is no part', () => {
+test('no range of an empty value is satisfiable', () => {
   deepEqual(rangeIn({ range: 'bytes=0-' }, TAG, 0), 'unsatisfiable');
   deepEqual(rangeIn({ range: 'bytes=-5' }, TAG, 0), 'unsatisfiable');
 });
 
-test('If-Range: a part of what is known, or all of what is new', () => {
+test('If-Range returns the range if the tag matches, and otherwise the whole value', () => {
   deepEqual(rangeIn({ range: 'bytes=1-', 'if-range': TAG }, TAG, 3), { from: 1, end: 3 });
   deepEqual(rangeIn({ range: 'bytes=1-', 'if-range': '"old"' }, TAG, 3), WHOLE);
 });

@@ -4,10 +4,10 @@
 //   PUT     204, whether the key existed or not · 412
 //   DELETE  204 · 404 no such key · 412
 //
-// Every answer has a receipt with the nodes that answered the read or hold the write, and the
-// context for the next write, both as X-Kvorum-Context and as the ETag. In a keyspace with a merge
-// function the receipt also tells how many siblings were merged (mergedFrom), or why the merge
-// failed and all siblings are returned (mergeFailed).
+// Every response has a receipt that lists the nodes that served the read or stored the write, and
+// the context for the next write, both as X-Kvorum-Context and as the ETag. In a keyspace with a
+// merge function the receipt also reports how many siblings were merged (mergedFrom), or why the
+// merge failed and all siblings are returned (mergeFailed).
 
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -110,7 +110,7 @@ const PART_HEADERS = {
   },
 } as const;
 
-/** `events`: where writes are told, as those of Redis clients are. */
+/** Adds the key routes. Writes are published to `events`, like the writes of Redis clients. */
 export function addKeyRoutes(
   app: FastifyInstance,
   parts: WriteParts,
@@ -123,8 +123,8 @@ export function addKeyRoutes(
 }
 
 /**
- * Adds the route of `kvorum explain`. A replica that does not answer is reported in the explanation
- * and is not an error.
+ * Adds the route of `kvorum explain`. A replica that does not respond is reported in the
+ * explanation and is not an error.
  */
 function addExplanation(app: FastifyInstance, store: Store): void {
   const schema = {
@@ -187,7 +187,8 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
     const outcome = await (isPlain ? togetherIn(store, at).getOr(at.key, alone) : alone());
     if (outcome.kind === 'no-answer') throw retryable(reply, noAnswer(outcome));
     const tag = contextHeaders(reply, at, outcome.context);
-    // Only an answer with siblings depends on Accept, but caches need the header on every answer.
+    // Only a response with siblings depends on Accept, but caches need the header on every
+    // response.
     reply.header('vary', 'accept');
     const merge = outcome.kind === 'found' ? mergeFields(outcome.merge) : {};
     reply.header('x-kvorum-receipt', receiptText(store, outcome.receipt, merge));
@@ -208,8 +209,8 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
 }
 
 /**
- * Bypasses fastify, which would send a Content-Length of 0 for a HEAD request, as if the value were
- * empty.
+ * Sends 304 directly, because fastify would send a Content-Length of 0 for a HEAD request, as if
+ * the value were empty.
  */
 function notModified(reply: FastifyReply): FastifyReply {
   reply.hijack();
@@ -293,7 +294,7 @@ function addWrites(app: FastifyInstance, parts: WriteParts): void {
   );
 }
 
-/** Converts the error for a body over the limit; other errors are thrown again. */
+/** Converts a body-too-large error into VALUE_TOO_LARGE and rethrows all other errors. */
 function refuseLargeValue(error: unknown): never {
   if (problemOf(error).code !== 'BODY_TOO_LARGE') throw error;
   const { valueBytesMax } = DEFAULT_RESP_LIMITS;
@@ -326,7 +327,7 @@ async function write(
   return reply.code(204).send();
 }
 
-/** For plain requests, which travel with those of other clients. */
+/** Returns the API for fast-path requests, which are batched with the requests of other clients. */
 function togetherIn(store: Store, { keyspace }: KeyAddress): BatchedRequests {
   return new BatchedRequests(store.plain, keyspace.number);
 }
@@ -352,7 +353,9 @@ function siblings(
   };
 }
 
-/** The keyspace and key of a request. Throws NO_SUCH_KEYSPACE, KEY_TOO_LONG or BAD_REQUEST. */
+/**
+ * Parses the keyspace and key of a request. Throws NO_SUCH_KEYSPACE, KEY_TOO_LONG or BAD_REQUEST.
+ */
 function addressIn(
   store: Store,
   { params, query }: { params: KeyParamsOf; query: { encoding?: 'utf8' | 'base64url' } },
@@ -366,7 +369,7 @@ function addressIn(
   throw new ProblemError({ status: 414, code: 'KEY_TOO_LONG', message, fix });
 }
 
-/** Sets the headers with the context; answers the entity tag. */
+/** Sets the context headers and returns the entity tag. */
 function contextHeaders(reply: FastifyReply, at: KeyAddress, context: VersionVector): string {
   const tag = tagOf(context, at.keyspace);
   reply.header('x-kvorum-context', tag.slice(1, -1)).header('etag', tag);
@@ -394,8 +397,8 @@ function mergeFields(merge: MergeReport | undefined): MergeFields {
 }
 
 /**
- * JSON with all characters outside printable ASCII escaped, because a header may not contain them.
- * The message of a user's merge function may.
+ * Returns JSON with all characters outside printable ASCII escaped. A header must not contain such
+ * characters, but the error message of a user's merge function may.
  */
 function asciiJson(value: unknown): string {
   const escaped = (character: string) => {
@@ -415,15 +418,15 @@ function retryable(reply: FastifyReply, what: Problem): ProblemError {
 
 export interface ByteRange {
   readonly from: number;
-  /** Exclusive. */
+  /** The end offset, exclusive. */
   readonly end: number;
 }
 
 const ONE_RANGE = /^bytes=(\d*)-(\d*)$/i;
 
 /**
- * The part of a value that the headers Range and If-Range ask for; undefined for the whole value.
- * `tag` is the entity tag of the answer.
+ * Returns the byte range that the Range and If-Range headers request, or undefined for the whole
+ * value. `tag` is the entity tag of the response.
  *
  *   bytes=0-99      the first hundred         bytes=100-   from there to the end
  *   bytes=-100      the last hundred

@@ -8,7 +8,7 @@ function live(value: Buffer, expiresAt: number): LiveValue {
   return { value, expiresAt, dot, time: 1 };
 }
 
-test('JSON says how bytes that are no text are written, and when a value expires', () => {
+test('the JSON gives the encoding and the expiry time of each sibling', () => {
   const values = [live(Buffer.from('é'), 0), live(Buffer.from([255, 0]), 7)];
   deepEqual(JSON.parse([...siblingsJson(values, 'AQ')].join('')), {
     context: 'AQ',
@@ -19,7 +19,7 @@ test('JSON says how bytes that are no text are written, and when a value expires
   });
 });
 
-test('the parts of a multipart body are the bytes of the values, whatever they hold', () => {
+test('each part of a multipart body holds the exact bytes of one value', () => {
   const values = [live(Buffer.from([0, 255]), 0), live(Buffer.from('--kvorum-sibling\r\n'), 5)];
   const boundary = randomBoundary();
   equal(

@@ -1,6 +1,5 @@
-// Schemas of the requests for keys and of their answers, and how values stand in the bodies of
-// answers. fastify validates and serializes with the schemas, and the OpenAPI document is generated
-// from them.
+// Schemas of key requests and responses, and the encoding of values in response bodies. fastify
+// validates and serializes with the schemas, and the OpenAPI document is generated from them.
 
 import { isUtf8 } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
@@ -10,7 +9,7 @@ import type { Described } from '../answer-schemas.ts';
 import { bytePieces, encodedFieldPieces, type Pieces } from '../response-body.ts';
 
 const SLOT_MAX = 16_383;
-/** 100 years. A larger number is a mistake, such as a Unix time. */
+/** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
 const TTL_MS_MAX = 100 * 365 * 86_400_000;
 /** Approximate number of keys in a page of a listing. */
 export const PAGE_KEYS = 100;
@@ -115,12 +114,12 @@ export const ReadHeaders = Type.Object({
   ),
 });
 
-/** The bytes of a value. */
+/** Schema for the raw bytes of a value. */
 const BYTES = { schema: { type: 'string', format: 'binary' } } as const;
 
 export const ValueBody = { content: { 'application/octet-stream': BYTES } } as const;
 
-/** Headers of every answer about a key. */
+/** Headers of every response about a key. */
 export const KEY_HEADERS = {
   'X-Kvorum-Context': Type.String({ description: 'Hand it back with the next write or read.' }),
   ETag: Type.String({ description: 'The context in quotes, for If-Match and its like.' }),
@@ -251,8 +250,8 @@ export function* siblingsJson(values: readonly LiveValue[], context: string): Pi
 }
 
 /**
- * The siblings as multipart/mixed: each part is the bytes of one value. No value may contain
- * `boundary`.
+ * Yields the siblings as multipart/mixed, with the bytes of one value per part. No value may
+ * contain `boundary`.
  */
 export function* multipartOf(values: readonly LiveValue[], boundary: string): Pieces {
   for (const { value, expiresAt } of values) {
@@ -264,7 +263,10 @@ export function* multipartOf(values: readonly LiveValue[], boundary: string): Pi
   yield `--${boundary}--\r\n`;
 }
 
-/** The values were written before it is generated, so none contains its 122 random bits. */
+/**
+ * Returns a multipart boundary with 122 random bits. The values were written before it is
+ * generated, so none of them contains it.
+ */
 export function randomBoundary(): string {
   return `kvorum-sibling-${randomUUID()}`;
 }

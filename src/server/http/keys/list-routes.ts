@@ -1,7 +1,7 @@
-// Routes that list the keyspaces, and the keys of a keyspace page by page in the order of slots. A
-// cursor is the position at which the last page ended, so it never expires and no node has to
-// remember it. Keys that exist during the whole listing are listed exactly once; others may or may
-// not appear.
+// Routes that list the keyspaces, and the keys of a keyspace page by page in slot order. A cursor
+// is the position at which the previous page ended, so it never expires and no node has to remember
+// it. Keys that exist during the whole listing are listed exactly once; other keys may or may not
+// appear.
 
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { parseClientGlob } from '../../../base/glob.ts';
@@ -112,7 +112,10 @@ interface Page {
   isWanted(key: Buffer): boolean;
 }
 
-/** Keys may be long, and a pattern costly, so it can pause between any two keys. */
+/**
+ * Filters and sends a page of keys. It can pause between any two keys, because keys may be long and
+ * the pattern expensive to match.
+ */
 async function sendPage(
   reply: FastifyReply,
   { keys, isWanted, next }: Page,

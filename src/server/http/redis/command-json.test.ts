@@ -16,7 +16,7 @@ function read(body: Buffer, form: BodyForm, wordsMax = 1_000_000) {
 const commandIn = (body: Buffer) => read(body, 'command')[0] ?? [];
 const commandsIn = (body: Buffer) => read(body, 'list');
 
-test('a command as a list keeps every digit and every character', () => {
+test('a command in a JSON array keeps every digit and every character', () => {
   const body = '["SET", "grüße", 12345678901234567890, 1.50, -3, true, "\\u0000\\ud83d\\ude00"]';
   const command = texts(commandIn(Buffer.from(body)));
   deepEqual(command, [
@@ -28,7 +28,7 @@ test('a command as a list keeps every digit and every character', () => {
   equal(String(commandIn(Buffer.from(`[0.10, "${'x'.repeat(2 ** 21)}"]`))[0]), '0.10');
 });
 
-test('what is no command is refused', () => {
+test('JSON that is not a command is rejected', () => {
   for (const body of ['', '{}', '[]', '"PING"', '["SET", null]', '["SET", ["a"]]', '["GET"', '1']) {
     throws(() => commandIn(Buffer.from(body)), isBadRequest, body);
   }
@@ -48,7 +48,7 @@ test('what is no command is refused', () => {
   }
 });
 
-test('nesting and too many words are refused at once, however long the body is', () => {
+test('nesting and too many words are rejected early, however long the body is', () => {
   for (const start of ['[', '{"a":']) {
     const check = checkBody(Buffer.from(start.repeat(1_000_000)), 'list', 10);
     throws(() => check.next(), isBadRequest);
@@ -72,7 +72,7 @@ test('every kind of long body offers pauses in proportion to its length', () => 
   }
 });
 
-test('a character that lies across a pause is read whole', () => {
+test('a character that spans a pause is read intact', () => {
   for (const tail of ['😀é', '\\ud83d\\ude00\\ud83d\\ude00', '\\\\ud83d\\udc00', '\\"\\\\']) {
     for (let length = STEP_BYTES - 26; length <= STEP_BYTES; length++) {
       const body = `["${'x'.repeat(length)}${tail}"]`;
@@ -81,7 +81,7 @@ test('a character that lies across a pause is read whole', () => {
   }
 });
 
-test('any bytes are read as JSON.parse() reads them, or are a bad request', () => {
+test('arbitrary bytes are parsed as by JSON.parse(), or rejected as a bad request', () => {
   const samples = ['[["SET","a\\n\\u00e9","b","EX",60]]', '[["GET","a"], ["SET",true,1.5e3]]'];
   const isCommand = (value: unknown) => {
     const isFlat = Array.isArray(value) && value.every((word) => typeof word !== 'object');

@@ -1,4 +1,4 @@
-// Reads Redis commands from JSON, in the form of Upstash's REST API:
+// Parses Redis commands from JSON, in the format of Upstash's REST API:
 //
 //   ["SET", "greeting", "hello", "EX", 60]          a command
 //   [["INCR", "a"], ["GET", "b"]]                   a list of commands
@@ -14,9 +14,9 @@ import { badRequest, ProblemError } from '../problem.ts';
 export type Words = readonly Buffer[];
 export type BodyForm = 'command' | 'list';
 
-/** The scanner offers a pause after this many bytes. They hold 4,096 words at most. */
+/** The scanner offers a pause after this many bytes, which hold at most 4,096 words. */
 export const STEP_BYTES = 8 * 1024;
-/** Far more digits than any command reads as a number. */
+/** Maximum length of a number literal; far more digits than any command accepts. */
 const LITERAL_BYTES_MAX = 4_096;
 const LITERAL = /^(?:true|false|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 const SURROGATE_PAIR = /^\\ud[89ab]..\\ud[c-f]..$/i;
@@ -50,7 +50,9 @@ export function* checkBody(
   return scanner.shape;
 }
 
-/** The commands of a body that checkBody() has accepted. Their words may be views of `body`. */
+/**
+ * Yields the commands of a body that checkBody() has accepted. Their words may be views of `body`.
+ */
 export function commandsIn(body: Buffer, form: BodyForm): Generator<Words | undefined> {
   return new Scanner(body, { wordsMax: Number.POSITIVE_INFINITY, keepsWords: true }).scan(form);
 }
@@ -132,8 +134,8 @@ class Scanner {
   }
 
   /**
-   * Moves to the closing quote, or by about STEP_BYTES to a position between two characters.
-   * Returns whether it passed an escape.
+   * Advances to the closing quote, or by about STEP_BYTES to a character boundary. Returns whether
+   * the skipped text contained an escape.
    */
   #skipStringPiece(): boolean {
     const body = this.#body;
@@ -153,7 +155,10 @@ class Scanner {
     return isEscaped;
   }
 
-  /** False within a UTF-8 sequence, and between the two escapes of a surrogate pair. */
+  /**
+   * Whether a string may be split at `at`: not inside a UTF-8 sequence or an escaped surrogate
+   * pair.
+   */
   #mayCutAt(at: number): boolean {
     if (((this.#body[at] as number) & 0xc0) === 0x80) return false;
     return !SURROGATE_PAIR.test(this.#body.toString('latin1', at - 6, at + 6));
@@ -189,7 +194,9 @@ class Scanner {
     return plain === text ? this.#view(from) : Buffer.from(plain);
   }
 
-  /** Returns true if it stopped because a pause is due; call it again afterwards. */
+  /**
+   * Skips whitespace. Returns true if it stopped because a pause is due; call it again after that.
+   */
   #skipSpace(): boolean {
     for (; this.#at < this.#pauseAt; this.#at++) {
       const byte = this.#body[this.#at];

@@ -18,7 +18,7 @@ const CASES: readonly [path: string, body: string | undefined, words: string[]][
   ['info', '', ['info']],
 ];
 
-test('a command as a path: its words, the body, then the query', () => {
+test('a command in a URL consists of the path segments, the body, then the query', () => {
   for (const [path, body, words] of CASES) {
     const found = commandInPath(path, body === undefined ? undefined : Buffer.from(body));
     deepEqual(

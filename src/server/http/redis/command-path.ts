@@ -1,4 +1,4 @@
-// Reads a Redis command from a URL, in the form of Upstash's REST API. The words of the path come
+// Parses a Redis command from a URL, in the format of Upstash's REST API. The path segments come
 // first, then the body, then the names and values of the query:
 //
 //   POST /set/greeting?EX=60 with the body hello        SET greeting hello EX 60
@@ -6,7 +6,9 @@
 import { findCommand } from '../../resp/command-table.ts';
 import type { Words } from './command-json.ts';
 
-/** `path` is such as `set/greeting?EX=60`. `body` is undefined if the request announces none. */
+/**
+ * Parses a `path` such as `set/greeting?EX=60`. `body` is undefined if the request declares none.
+ */
 export function commandInPath(path: string, body: Buffer | undefined): Words {
   const queryAt = path.includes('?') ? path.indexOf('?') : path.length;
   const named = path.slice(0, queryAt).split('/').map(percentDecode);
@@ -21,8 +23,8 @@ export function commandInPath(path: string, body: Buffer | undefined): Words {
 }
 
 /**
- * The parameter `_token`, with one character for each byte as in a header. A plus is not a space
- * here, because tokens are often base64.
+ * Returns the `_token` parameter as a byte string, like a header value. A plus is not decoded as a
+ * space, because tokens are often base64.
  */
 export function tokenInUrl(url: string): string | undefined {
   const [, token] = /^[^?]*\?(?:[^&]*&)*?_token=([^&]*)/.exec(url) ?? [];
@@ -30,8 +32,9 @@ export function tokenInUrl(url: string): string | undefined {
 }
 
 /**
- * HTTP clients send an empty body with every POST, so it is the empty value only where a key is
- * named and its value is missing: in `set/key`, but not in `get/key` or `info`.
+ * Whether the command names a key but is missing its value, as in `set/key` but not in `get/key` or
+ * `info`. Only then does an empty body count as an empty value, because HTTP clients send an empty
+ * body with every POST.
  */
 function needsOneMoreWord(words: Words): boolean {
   const found = findCommand(words);
@@ -39,7 +42,7 @@ function needsOneMoreWord(words: Words): boolean {
   return Math.abs(found.command.arity) === words.length + 1;
 }
 
-/** Unlike decodeURIComponent(), it keeps bytes that are not UTF-8. */
+/** Decodes percent escapes. Unlike decodeURIComponent(), it keeps bytes that are not UTF-8. */
 function percentDecode(text: string): Buffer {
   const decode = (_: string, hex: string) => String.fromCharCode(Number.parseInt(hex, 16));
   return Buffer.from(text.replace(/%([0-9a-f]{2})/gi, decode), 'latin1');

@@ -1,6 +1,6 @@
-// The messages of a subscription as server-sent events: `data: message,CHANNEL,TEXT`. Messages wait
-// in a queue and are encoded as fast as the client reads. A client that falls too far behind is
-// disconnected, as it is on the Redis port.
+// Sends the messages of a subscription as server-sent events: `data: message,CHANNEL,TEXT`.
+// Messages wait in a queue and are encoded as fast as the client reads. A client that falls too far
+// behind is disconnected, as it is on the Redis port.
 
 import type { FastifyReply } from 'fastify';
 import { bytesOf, type Reply } from '../../resp/protocol/reply.ts';
@@ -8,7 +8,7 @@ import { COPIED_BYTES_MAX } from '../../resp/protocol/resp-writer.ts';
 import { FREE_BYTES } from '../request-memory.ts';
 import { type SharedResources, textPieces } from '../response-body.ts';
 
-/** The memory of a queued message beside its bytes. */
+/** Memory overhead of a queued message, in addition to its bytes. */
 const MESSAGE_BYTES = 400;
 const WRITE_CHARACTERS = 64 * 1024;
 
@@ -17,7 +17,9 @@ export class EventStream {
   readonly #shared: SharedResources;
   readonly #bytesMax: number;
   #queue: (readonly Reply[])[] = [];
-  /** Memory of the messages that are queued or being sent. It counts for the shared budget. */
+  /**
+   * Memory used by the messages that are queued or being sent. It counts towards the shared budget.
+   */
   #bytes = 0;
   #isOver = false;
   /** Resolves when a message arrives, the socket drains, or the stream is closed. */
@@ -39,7 +41,7 @@ export class EventStream {
       return;
     }
     this.#charge(sizeOf(message));
-    // Small buffers are views of received bytes, which are overwritten.
+    // Small buffers must be copied, because they are views of a receive buffer that is reused.
     const isView = (item: Reply) => Buffer.isBuffer(item) && item.length <= COPIED_BYTES_MAX;
     this.#queue.push(message.map((item) => (isView(item) ? Buffer.from(item as Buffer) : item)));
     this.#change.resolve();
@@ -99,7 +101,9 @@ function sizeOf(message: readonly Reply[]): number {
   return bytesOf(message) + MESSAGE_BYTES;
 }
 
-/** Each line of the message is a line `data: …`, so that no text can end the event. */
+/**
+ * Encodes a message as an event. Every line gets a `data: ` prefix, so no text can end the event.
+ */
 export function* eventPieces(message: readonly Reply[]): Generator<string> {
   for (const [index, item] of message.entries()) {
     yield index === 0 ? 'data: ' : ',';

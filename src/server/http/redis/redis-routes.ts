@@ -1,4 +1,4 @@
-// Redis commands over HTTP, in the form that @upstash/redis and its kin speak:
+// Redis commands over HTTP, in the format of @upstash/redis and compatible clients:
 //
 //   POST PUT /redis                        a command as a JSON array
 //   POST PUT /redis/pipeline               several, each answered on its own
@@ -6,9 +6,9 @@
 //   GET POST PUT /redis/COMMAND/word/…     a command as a path; the body is its next word
 //   GET POST /redis/subscribe/channel      a stream of messages, also /psubscribe/pattern
 //
-// Every request carries a token, as with Upstash, also where no password is needed. A page of
-// another site can have the browser of its visitor send forms and fetch images, with the passwords
-// that the browser remembers. But it cannot send a header of its own choice.
+// As with Upstash, every request must carry a token, even if no password is required. A page on
+// another site can make its visitor's browser submit forms and fetch images with the passwords that
+// the browser remembers, but it cannot set a header of its own choice.
 
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -34,11 +34,11 @@ import { commandInPath, tokenInUrl } from './command-path.ts';
 import { EventStream } from './event-stream.ts';
 import { formatIn, ReplyEncoder, type ReplyFormat } from './reply-formats.ts';
 
-/** Commands, and between them `undefined` where a pause is possible. */
+/** A sequence of commands, with `undefined` wherever the consumer may pause. */
 type Steps = Iterable<Words | undefined>;
 
 const PREFIX = '/redis';
-/** The memory of a word beside its bytes, as in resp-parser.ts. */
+/** Memory overhead of a word in addition to its bytes, as in resp-parser.ts. */
 const WORD_BYTES = 150;
 const MULTI = [Buffer.from('MULTI')];
 const EXEC = [Buffer.from('EXEC')];
@@ -80,20 +80,20 @@ export function addRedisRoutes(app: FastifyInstance, parts: RedisRoutesParts): v
   });
 }
 
-/** Whether the URL belongs here, although perhaps no route takes it. */
+/** Whether the URL is under /redis, even if no route matches it. */
 export function isRedisUrl(url: string): boolean {
   return url.startsWith(PREFIX) && ['', '/', '?'].includes(url.charAt(PREFIX.length));
 }
 
 /**
- * The router refuses escapes that are not UTF-8, but the words of a command are bytes. So it gets
- * them escaped once more, and the handlers read the original URL.
+ * Escapes non-ASCII percent escapes a second time, because the router rejects escapes that are not
+ * UTF-8, but the words of a command are bytes. The handlers read the original URL.
  */
 export function routableUrl(url: string): string {
   return isRedisUrl(url) ? url.replace(/%(?=[89a-f][0-9a-f])/gi, '%25') : url;
 }
 
-/** @upstash/redis shows `error`; the other fields are those of all failures over HTTP. */
+/** Returns the standard HTTP error body plus the field `error`, which @upstash/redis displays. */
 export function redisProblemBody(problem: Problem): Record<string, unknown> {
   const { code, message, fix } = problem;
   const text = `${code === 'LOGIN_REFUSED' ? 'NOAUTH' : 'ERR'} ${message}: ${fix}`;
@@ -157,7 +157,7 @@ function addStreams(scope: FastifyInstance, routes: RedisRoutes): void {
       },
     });
   }
-  // A stream would hold up the end of the node.
+  // An open stream would otherwise block the node's shutdown.
   scope.addHook('preClose', async () => routes.endStreams());
 }
 
@@ -203,14 +203,14 @@ class RedisRoutes {
     return this.#send(reply, replies, { format, form: 'command' });
   }
 
-  /** The response is an array with each reply, or one error if the transaction was discarded. */
+  /** Runs a transaction. Responds with an array of replies, or one error if it was discarded. */
   async runTransaction(reply: FastifyReply): Promise<FastifyReply> {
     // As with Upstash, the replies of a transaction are always JSON.
     const format = formatIn(reply.request.headers) === 'base64' ? 'base64' : 'utf8';
     const fail = (failure: Reply) => this.#sendError(reply, failure, format);
     const steps = await this.#commandsOfBody(reply, 'list');
     const visit = this.#visit(reply);
-    // After a refused MULTI the commands would run one by one.
+    // If MULTI was rejected, the commands would otherwise run outside a transaction.
     const [begun = null] = await visit.run([MULTI]);
     if (isError(begun)) return fail(begun);
     for await (const parts of this.#repliesTo(visit, withoutTransactionControl(steps))) {
@@ -218,7 +218,8 @@ class RedisRoutes {
       if (refusal === undefined) continue;
       return fail(error(`EXECABORT Transaction discarded because of: ${refusal.text}`));
     }
-    // The stream is not advanced further, so the reply keeps its memory until the visit ends.
+    // The stream is not advanced further, so the reply's memory stays reserved until the session
+    // ends.
     const { value: [outcome] = [] } = await this.#repliesTo(visit, [EXEC]).next();
     const results = outcome === undefined ? null : replyIn(outcome);
     if (!Array.isArray(results)) return fail(results);
@@ -248,7 +249,7 @@ class RedisRoutes {
     for (const stream of this.#streams) stream.close();
   }
 
-  /** Checks the whole body, and reserves memory for the words that exist at the same time. */
+  /** Validates the whole body and reserves memory for the words that can be in flight at once. */
   async #commandsOfBody(reply: FastifyReply, form: BodyForm): Promise<Steps> {
     const { resp } = this.#view;
     const body = announcedBody(reply.request) ?? NO_BODY;
@@ -256,7 +257,7 @@ class RedisRoutes {
     let step = check.next();
     for (; !step.done; step = check.next()) {
       await this.#pause();
-      // The memory of the body is no longer reserved.
+      // Stop if the client has disconnected, because the body's memory is no longer reserved.
       if (reply.request.socket.destroyed) throw interrupted();
     }
     const { words, longest } = step.value;
@@ -268,7 +269,10 @@ class RedisRoutes {
     return commandsIn(body, form);
   }
 
-  /** Throws if the visit ends before the last reply, so that no response looks complete. */
+  /**
+   * Yields the replies. Throws if the session ends early, so that the response never looks
+   * complete.
+   */
   async *#repliesTo(visit: Visit, steps: Steps): AsyncGenerator<readonly ReplyPart[], undefined> {
     yield* visit.stream(steps, this.#pause);
     if (visit.session.isOver) throw interrupted();
@@ -278,7 +282,9 @@ class RedisRoutes {
     return this.#send(reply, [[{ kind: 'reply', reply: failure }]], { format, form: 'command' });
   }
 
-  /** The status tells of a single command whether it failed; for a list it is always 200. */
+  /**
+   * Sends the replies. The status reflects the outcome of a single command; for a list it is 200.
+   */
   #send(
     reply: FastifyReply,
     replies: AsyncIterable<Iterable<ReplyPart>> | Iterable<Iterable<ReplyPart>>,
@@ -317,7 +323,7 @@ class RedisRoutes {
   }
 }
 
-/** Undefined for a request that announces no body, not even an empty one. */
+/** Returns the body, or undefined if the request declares no body, not even an empty one. */
 function announcedBody({ body, headers, method }: FastifyRequest): Buffer | undefined {
   if (Buffer.isBuffer(body)) return body;
   return headers['content-length'] === '0' && !READING.includes(method) ? NO_BODY : undefined;
@@ -327,7 +333,7 @@ function replyIn(part: ReplyPart): Reply {
   return part.kind === 'array' ? null : part.reply;
 }
 
-/** Throws BAD_REQUEST at a command that would end the transaction before its last command. */
+/** Passes commands through, but throws BAD_REQUEST for any that would end the transaction early. */
 function* withoutTransactionControl(steps: Steps): Steps {
   for (const args of steps) {
     const found = args && findCommand(args);
@@ -347,7 +353,10 @@ function interrupted(): KvorumError {
 
 const WORD_STATUSES: Readonly<Record<string, number>> = { LOADING: 503, NOAUTH: 401, NOPERM: 403 };
 
-/** Our errors end with their code, which has a status; those of Redis are faults of the caller. */
+/**
+ * Returns the HTTP status for an error reply. Kvorum errors end with a code that maps to a status;
+ * Redis errors are client errors.
+ */
 function statusOf(failure: string): number {
   const [, code = ''] = /\[([A-Z_]+)\]$/.exec(failure.slice(-64)) ?? [];
   const [word = ''] = failure.split(' ', 1);

@@ -36,7 +36,7 @@ const CASES: readonly [Reply, utf8: string, base64: string][] = [
   [{ kind: 'big-number', text: '123' }, '"123"', '"MTIz"'],
 ];
 
-test('replies as JSON, with their text in base64, and as the Redis port sends them', () => {
+test('replies are encoded as JSON, as JSON with base64 text, and as RESP2', () => {
   for (const [reply, utf8, base64] of CASES) {
     equal(String(encoded('utf8', reply)), `{"result":${utf8}}`);
     equal(String(encoded('base64', reply)), `{"result":${base64}}`);
@@ -70,7 +70,7 @@ test('a large value is encoded in small pieces, and a deep reply without recursi
 });
 
 test('no line of a message can end its event', () => {
-  // Some of these line ends lie across two pieces.
+  // Some of these line endings span two pieces.
   const event = [...eventPieces(['message', Buffer.from('a\r\n\rb'.repeat(50_000)), 1])].join('');
   equal(event, `data: message,${'a\ndata: \ndata: b'.repeat(50_000)},1\n\n`);
 });

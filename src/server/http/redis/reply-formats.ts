@@ -15,7 +15,7 @@ import { bytePieces, JSON_TYPE, jsonStringPieces, type Pieces } from '../respons
 
 export type ReplyFormat = 'utf8' | 'base64' | 'resp2';
 
-/** The format that a request asks for. Throws BAD_REQUEST. */
+/** Returns the reply format that a request asks for. Throws BAD_REQUEST. */
 export function formatIn(headers: IncomingHttpHeaders): ReplyFormat {
   const format = String(headers['upstash-response-format'] || 'json').toLowerCase();
   const isBase64 = String(headers['upstash-encoding']).toLowerCase() === 'base64';
@@ -30,7 +30,7 @@ export function formatIn(headers: IncomingHttpHeaders): ReplyFormat {
 /** Encodes the replies of one request. */
 export class ReplyEncoder {
   readonly #format: ReplyFormat;
-  /** Whether the replies stand in a JSON array. */
+  /** Whether the replies are wrapped in a JSON array. */
   readonly #isList: boolean;
   #replies = 0;
 
@@ -50,7 +50,7 @@ export class ReplyEncoder {
     else yield* resp2Value(part.reply);
   }
 
-  /** What follows the last reply. */
+  /** Returns the pieces that follow the last reply. */
   end(): Pieces {
     if (!this.#isList) return [];
     return [this.#replies === 0 ? '[]' : ']'];
@@ -64,7 +64,7 @@ function* jsonPart(part: ReplyPart, encoding: 'utf8' | 'base64'): Pieces {
   }
   const { reply } = part;
   if (isError(reply)) {
-    // As an item, this form cannot be mistaken for the value that could not be read.
+    // In an array, an error object cannot be mistaken for the value that could not be read.
     yield '{"error":';
     yield* jsonStringPieces(Buffer.from(reply.text), 'utf8');
     yield '}';
@@ -83,7 +83,9 @@ function isOk(reply: Reply): boolean {
   return reply.kind === 'simple' && reply.text === 'OK';
 }
 
-/** Integers of 64 bits keep all their digits, so this is not left to JSON.stringify(). */
+/**
+ * Encodes a reply as JSON. JSON.stringify() is not used, so 64-bit integers keep all their digits.
+ */
 function* jsonValue(reply: Reply, encoding: 'utf8' | 'base64'): Pieces {
   let isFirst = true;
   for (const token of tokensOf(reply)) {
@@ -111,12 +113,12 @@ function* resp2Value(reply: Reply): Pieces {
   }
 }
 
-/** A status or an error is one line. */
+/** Replaces line breaks with spaces, because a status or an error must be a single line. */
 function withoutLineEnds(bytes: Buffer): Buffer {
   return Buffer.from(bytes.toString('latin1').replace(/[\r\n]+/g, ' '), 'latin1');
 }
 
-/** A value of RESP2, or the end of an array. `mark` is the first byte of its encoding. */
+/** A RESP2 value, or the end of an array. `mark` is the first byte of its encoding. */
 type Token =
   | { readonly type: 'array'; readonly items: readonly Reply[] }
   | { readonly type: 'end' }
@@ -124,7 +126,7 @@ type Token =
   | { readonly type: 'integer'; readonly digits: string }
   | { readonly type: 'text'; readonly mark: '$' | '+' | '-'; readonly bytes: Buffer };
 
-/** Walks with a stack of its own, because a script chooses how deep its reply is. */
+/** Yields the tokens of a reply, using an explicit stack because a script controls the depth. */
 function* tokensOf(reply: Reply): Generator<Token> {
   const open: Iterator<Reply>[] = [[reply].values()];
   while (open.length > 0) {

@@ -1,5 +1,5 @@
-// ACL: the users of the cluster and their rights. A change applies on all nodes when it is
-// answered, and is kept with the topology, so there is no file to save.
+// ACL: the users of the cluster and their permissions. A change applies on all nodes by the time of
+// its reply, and is stored with the topology, so there is no file to save.
 
 import { randomBytes } from 'node:crypto';
 import {
@@ -38,7 +38,7 @@ const admin = (part: Omit<Row, 'flags' | 'categories'>): Row => {
   return { ...part, flags: `admin ${OPEN_FLAGS}`, categories: '@admin @slow @dangerous' };
 };
 
-/** `index` must hold all commands by the time that these run. */
+/** Returns the ACL commands. `index` must contain all commands by the time these run. */
 export function aclCommands(index: CommandIndex): CommandEntry[] {
   return commandGroup('server', [
     {

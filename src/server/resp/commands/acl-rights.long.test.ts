@@ -1,5 +1,5 @@
-// Who may do what: every command for users with all kinds of rules, as redis-server answers it, and
-// the order in which a connection gets its rights.
+// Compares the permission check of every command with redis-server for users with all kinds of
+// rules, and tests the order in which a connection gets its permissions.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { it } from 'node:test';
@@ -35,7 +35,7 @@ const word = fc.constantFrom(
   ...['(+get ~c*)', '(+@write ~b* %R~a*)', '(+@all -del ~a1)', 'clearselectors'],
 );
 
-it('ACL DRYRUN answers as redis-server does, for any rules', requires('redis7'), async () => {
+it('ACL DRYRUN replies as redis-server does, for any rules', requires('redis7'), async () => {
   const redis = await TestRedisServer.start();
   const client = new TestConnection(new NodeStore());
   const both = async (words: readonly Buffer[]): Promise<[string, string]> => {
@@ -49,7 +49,7 @@ it('ACL DRYRUN answers as redis-server does, for any rules', requires('redis7'),
       fc.asyncProperty(rules, async (words) => {
         const set = ['ACL', 'SETUSER', 'u', 'reset'].map((each) => Buffer.from(each));
         await both(set);
-        // A word that both refuse leaves the user as it was.
+        // A rule that both servers reject leaves the user unchanged.
         for (const each of words) {
           const [ours, theirs] = await both([...set.with(3, Buffer.from(each))]);
           equal(ours, theirs, each);
@@ -65,7 +65,7 @@ it('ACL DRYRUN answers as redis-server does, for any rules', requires('redis7'),
   }
 });
 
-it('a password is hashed, may be removed, and is asked for from then on', async () => {
+it('a password is hashed, is required from then on, and can be removed', async () => {
   const client = new TestConnection(new NodeStore());
   const ask = async (line: string) => {
     const reply = await client.runWords(wordsOf(line));

@@ -1,4 +1,4 @@
-// Bits of values: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP, BITFIELD and BITFIELD_RO.
+// Bit commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP, BITFIELD and BITFIELD_RO.
 
 import { integer64 } from '../../../base/integer64.ts';
 import {
@@ -138,7 +138,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
   },
 ]);
 
-/** Whether valid arguments of BITFIELD change nothing. */
+/** Whether a BITFIELD with these (valid) arguments only reads. */
 function onlyReads(words: readonly Buffer[]): boolean {
   const { next } = edited({ kind: 'edit', name: 'bit-field', words }, undefined);
   return next === undefined;
@@ -156,7 +156,10 @@ function readBits(call: Call, answer: (value: Buffer) => Reply): Reply | Promise
   });
 }
 
-/** Answers an absent key with `absent` before it looks at the range, as Redis does. */
+/**
+ * Reads a value for a range command. As in Redis, a missing key yields `absent` before the range is
+ * validated.
+ */
 function readRange(
   call: Call,
   absent: number,
@@ -170,14 +173,14 @@ function readRange(
 }
 
 interface BitRange {
-  /** In bits; both belong to the range. */
+  /** The bounds are bit offsets, both inclusive. */
   readonly from: number;
   readonly to: number;
 }
 
 /**
- * The range that the arguments from `at` on name, in a value of `length` bytes: undefined if it is
- * empty. Without an end it reaches to that of the value.
+ * Parses the range in the arguments from `at` on, for a value of `length` bytes. The range is
+ * undefined if it is empty. Without an end it extends to the end of the value.
  */
 function bitRange(
   args: readonly Buffer[],
@@ -220,7 +223,7 @@ function findBit(call: Call): Reply | Promise<Reply> {
     if (found.range === undefined) return -1;
     const { from, to } = found.range;
     const place = firstBit(value, from, to, bit === 1n ? 1 : 0);
-    // Unless the client names an end, zeros follow the value.
+    // Unless the client gives an end, the value counts as padded with zeros.
     return place === undefined ? (bit === 0n && args.length < 5 ? to + 1 : -1) : place;
   });
 }
@@ -260,7 +263,10 @@ interface Combination {
   readonly targetCount: number;
 }
 
-/** The target is a source too, so it is written only if it is unchanged since it was read. */
+/**
+ * Runs a BITOP whose target is also a source. The target is written only if it is unchanged since
+ * it was read.
+ */
 async function combineIntoSource(call: Call, combination: Combination): Promise<Reply> {
   const { operator, others, targetCount } = combination;
   const target = call.args[2] as Buffer;
@@ -272,7 +278,7 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
     const old = stringOf(read);
     if (!Buffer.isBuffer(old) || read.kind === 'no-answer') return old;
     let value = addOperand(operator, others && Buffer.from(others), old);
-    // Naming a value twice more changes nothing under any operator.
+    // Only the parity of the count matters: two more occurrences change nothing under any operator.
     if (targetCount % 2 === 0) value = addOperand(operator, value, old);
     if (value.length === 0 && read.kind === 'missing') return 0;
     const condition = { condition: 'unchanged', context: read.context } as const;
@@ -283,7 +289,10 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
   return TOO_BUSY;
 }
 
-/** May modify and return `result`, which is undefined before the first operand. */
+/**
+ * Combines `value` into `result`, which is undefined before the first operand. May modify and
+ * return `result`.
+ */
 function addOperand(operator: Operator, result: Buffer | undefined, value: Buffer): Buffer {
   if (operator === 'not') return combineBits('xor', Buffer.alloc(value.length, 255), value);
   return result === undefined ? Buffer.from(value) : combineBits(operator, result, value);

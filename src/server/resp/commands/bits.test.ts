@@ -28,7 +28,7 @@ test('bits are counted and found as in a string of zeros and ones', () => {
   fc.assert(property, { numRuns: 500 });
 });
 
-test('values of different lengths are combined as if zeros followed the shorter', () => {
+test('the shorter operand is padded with zeros when values are combined', () => {
   const operator = fc.constantFrom('and', 'or', 'xor');
   const property = fc.property(operator, value, value, (name, a, b) => {
     const expected = Array.from({ length: Math.max(a.length, b.length) }, (_, at) => {

@@ -1,5 +1,5 @@
-// Counts, finds and combines bits, 32 at a time. Bit 0 is the highest of the first byte, as in
-// Redis.
+// Counts, finds and combines bits, 32 at a time. As in Redis, bit 0 is the most significant bit of
+// the first byte.
 
 function viewOf({ buffer, byteOffset, length }: Buffer): DataView {
   return new DataView(buffer, byteOffset, length);
@@ -12,7 +12,7 @@ function countOnes(word: number): number {
   return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
 }
 
-/** Number of bits that are 1 from `from` to `to`, both included. */
+/** Counts the 1 bits from `from` to `to`, both inclusive. */
 export function onesIn(value: Buffer, from: number, to: number): number {
   const [first, last] = [Math.floor(from / 8), Math.floor(to / 8)];
   let ones = 0;
@@ -24,7 +24,7 @@ export function onesIn(value: Buffer, from: number, to: number): number {
   return ones - countOnes(before) - countOnes(after);
 }
 
-/** The place of the first such bit from `from` to `to`, both included. */
+/** Returns the position of the first `wanted` bit from `from` to `to`, both inclusive. */
 export function firstBit(
   value: Buffer,
   from: number,

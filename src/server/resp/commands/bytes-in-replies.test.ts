@@ -1,5 +1,5 @@
-// Replies that repeat an argument must repeat its bytes. Each argument of each line in testdata/ is
-// replaced with bytes that come out changed if they are decoded with the wrong encoding.
+// Replies that echo an argument must echo its exact bytes. Each argument of each line in testdata/
+// is replaced with bytes that change if they are decoded with the wrong encoding.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -10,9 +10,14 @@ import { TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 
 const TRANSCRIPTS = new URL('testdata/', import.meta.url);
-/** No UTF-8, a capital letter in Latin-1, and "à", whose second byte is a space in Latin-1. */
+/**
+ * Bytes that are invalid UTF-8 and include a Latin-1 capital and "à", whose second byte is a
+ * Latin-1 space.
+ */
 const BYTES = Buffer.from('\xff\xc3\xa0', 'latin1');
-/** The replacement character, FF or C3 encoded as if they were characters, and C3 in lower case. */
+/**
+ * Matches corrupted echoes: U+FFFD, FF or C3 encoded as characters, and C3 converted to lower case.
+ */
 const MANGLED = /\xef\xbf\xbd|\xc3\xbf|\xc3\x83|\xff\xe3/;
 
 async function encodedReply(client: TestConnection, words: readonly Buffer[]): Promise<string> {
@@ -35,7 +40,7 @@ test('no reply decodes an argument as text', async () => {
   const seen = new Set<string>();
   for (const line of lines) {
     const words = splitInlineWords(Buffer.from(line)) ?? [];
-    // These would hold back or lock out the following commands, or their replies are binary.
+    // These commands would block or lock out the following commands, or have binary replies.
     if (/^(CLIENT PAUSE|ACL SETUSER default|DUMP|FUNCTION DUMP)/i.test(line)) continue;
     for (const at of words.keys()) {
       const shape = [words[0], at > 1 && words[1], at > 2 && words[at - 1], at].join();

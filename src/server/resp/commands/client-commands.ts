@@ -101,7 +101,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<LIB-NAME libname | LIB-VER libver>',
     summary: 'Tells which client library speaks; shown by LIST.',
     since: '7.2.0',
-    /** As in Redis 7.2. */
+    /** Behaves as in Redis 7.2. */
     run({ args, session }) {
       const [attribute, value] = [argumentAt(args, 2), argumentAt(args, 3)];
       const isName = attribute.toLowerCase() === 'lib-name';
@@ -123,7 +123,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<ON | OFF>',
     summary: 'Remembered; no connection is evicted here anyway.',
     since: '7.0.0',
-    /** Only shown by CLIENT LIST: no client is ever evicted. */
+    /** The flag is only shown by CLIENT LIST, because no client is ever evicted. */
     run({ args, session }) {
       const isOn = switchOf(argumentAt(args, 2));
       if (isOn === undefined) return SYNTAX_ERROR;
@@ -137,7 +137,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<ON | OFF>',
     summary: 'Remembered; no key has a time of last use here.',
     since: '7.2.0',
-    /** Only shown by CLIENT LIST: keys have no time of last access. */
+    /** The access time matters only for eviction under a size limit. */
     run({ args, session }) {
       const isOn = switchOf(argumentAt(args, 2));
       if (isOn === undefined) return SYNTAX_ERROR;
@@ -169,7 +169,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<ON | OFF | SKIP>',
     summary: 'Silences the replies: all that follow, or the next one.',
     since: '3.2.0',
-    /** ON is answered; OFF and SKIP are not. */
+    /** ON gets a reply; OFF and SKIP do not. */
     run({ args, session }) {
       const mode = argumentAt(args, 2).toLowerCase();
       if (mode === 'on') {

@@ -1,4 +1,4 @@
-// CLIENT KILL, PAUSE, UNPAUSE and UNBLOCK: an operator's hand on the connections of a node.
+// CLIENT KILL, PAUSE, UNPAUSE and UNBLOCK, with which operators control the connections of a node.
 
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import type { Call, Row } from '../session/command.ts';
@@ -78,7 +78,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
   }),
 ];
 
-/** Closes the connections to which all filters apply; answers their number. */
+/** Closes the connections that match all filters and returns their number. */
 async function killFiltered(call: Call): Promise<Reply> {
   const { server, store } = call;
   const words = call.args.slice(2);
@@ -88,12 +88,12 @@ async function killFiltered(call: Call): Promise<Reply> {
     return !(filter.skipsCaller && session === call.session) && filter.matches(session);
   });
   for (const session of killed) end(call, session);
-  // Cluster clients ask every node themselves.
+  // With `redirect: 'moved'`, cluster clients send the command to every node themselves.
   if (!filter.isClusterWide || server.redirect === 'moved') return killed.length;
   return killed.length + (await killOnOtherNodes(store, words));
 }
 
-/** The caller itself gets its reply before its connection ends. */
+/** Closes a connection. If it is the caller's, the caller gets its reply first. */
 function end({ server, session }: Call, killed: Session): void {
   if (killed === session) session.isQuitting = true;
   else server.disconnect(killed);

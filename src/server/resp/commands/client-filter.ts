@@ -1,4 +1,4 @@
-// The filters of CLIENT KILL, and the questions by which a node finds and closes the connections of
+// The filters of CLIENT KILL, and the requests with which a node finds and closes connections on
 // other nodes. Client ids and user names mean the same on every node; addresses do not.
 //
 //   8 find-client   varint id      → bytes: the name of the node, if the client is connected to it
@@ -25,11 +25,11 @@ export interface ClientFilter {
   readonly matches: Test;
   /** Whether the caller's own connection is spared (SKIPME). */
   readonly skipsCaller: boolean;
-  /** Whether it names a client id or a user, and so applies to all nodes. */
+  /** Whether the filter names a client id or a user, and so applies to all nodes. */
   readonly isClusterWide: boolean;
 }
 
-/** `words` are pairs of a filter's name and its value. */
+/** Parses the filters of CLIENT KILL. `words` are pairs of a filter name and its value. */
 export function parseClientFilter(
   server: Server,
   words: readonly Buffer[],
@@ -88,7 +88,10 @@ export async function killOnOtherNodes(store: Store, words: readonly Buffer[]): 
   return sumOf([0], answers)[0] as number;
 }
 
-/** The name of the other node to which the client is connected; undefined if none says so. */
+/**
+ * Returns the name of the other node to which the client is connected; undefined if none reports
+ * it.
+ */
 export async function nodeOfClient(store: Store, id: number): Promise<string | undefined> {
   if (!Number.isSafeInteger(id) || id < 1) return undefined;
   const w = new ByteWriter();
@@ -99,7 +102,9 @@ export async function nodeOfClient(store: Store, id: number): Promise<string | u
   return found && new ByteReader(found).bytes().toString();
 }
 
-/** Answers another server; undefined if it asks about something else. Throws BAD_BYTES. */
+/**
+ * Handles a client request from another node; undefined for other request kinds. Throws BAD_BYTES.
+ */
 export function answerAboutClients(
   server: Server,
   store: Pick<Store, 'cluster'>,

@@ -13,7 +13,10 @@ const row = (part: Omit<Row, 'flags' | 'categories'>): Row => ({
   categories: '@slow @connection',
 });
 
-/** Every change of a key is compared with every prefix, and each prefix with all others. */
+/**
+ * Prefixes are limited because every key change is compared with every prefix, and each prefix with
+ * all others.
+ */
 const PREFIXES_MAX = 1_000;
 const PREFIX_BYTES_MAX = 64 * 1024;
 
@@ -105,7 +108,10 @@ interface Options extends Pick<Tracker, 'redirect' | 'choice' | 'isNoLoop'> {
   readonly prefixes: readonly string[];
 }
 
-/** An invalidation that crossed nodes could be lost unnoticed, so both ends must be on one node. */
+/**
+ * Rejects a REDIRECT to a client that is not on this node, because an invalidation that crossed
+ * nodes could be lost unnoticed.
+ */
 async function refuseRedirect({ store }: Call, id: number): Promise<Reply> {
   const absent = 'ERR The client ID you want redirect to does not exist';
   const node = await nodeOfClient(store, id);
@@ -146,7 +152,9 @@ function optionsIn({ args, server }: Call): Parsed {
   };
 }
 
-/** Why the options do not go together, or not with those of before. */
+/**
+ * Returns why the options conflict with each other or with the current tracking mode, if they do.
+ */
 function refusalOf(options: Options, before: Tracker | undefined): string | undefined {
   const { choice, isBothWays, isBroadcast, prefixes } = options;
   if (!isBroadcast && prefixes.length > 0) {
@@ -169,7 +177,9 @@ function refusalOf(options: Options, before: Tracker | undefined): string | unde
   return isBroadcast ? overlapIn(prefixes, before?.prefixes ?? []) : undefined;
 }
 
-/** A key must not fit two prefixes, for its client would hear of it twice. */
+/**
+ * Returns an error if prefixes overlap, because a key that matches two would be invalidated twice.
+ */
 function overlapIn(prefixes: readonly string[], before: readonly string[]): string | undefined {
   for (const [place, prefix] of prefixes.entries()) {
     const isOverlapping = (other: string) => other.startsWith(prefix) || prefix.startsWith(other);

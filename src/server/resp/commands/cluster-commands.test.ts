@@ -53,7 +53,7 @@ describe('the ring as Redis Cluster clients read it', () => {
     assert.ok(nodesText(ONE_DEAD, HERE).endsWith(line));
   });
 
-  it('CLUSTER SLOTS: an entry per range in the order of slots, one node each', () => {
+  it('CLUSTER SLOTS: an entry per range in slot order, with one node each', () => {
     const slots = slotsReply(INTERLEAVED, HERE) as unknown[][];
     assert.deepEqual(
       slots.map(([from, to, node]) => [from, to, (node as unknown[])[1]]),
@@ -89,7 +89,7 @@ describe('the ring as Redis Cluster clients read it', () => {
     assert.match(infoText({ ...ONE_DEAD, isServing: false }), /^cluster_state:fail\r\n/);
   });
 
-  it('a node that listens everywhere is told by the address that the client reached', () => {
+  it('a node on a wildcard address reports the address that the client used', () => {
     const members = TEST_MEMBERS.map((each, at) => {
       return at === 0 ? { ...each, clientAddress: '0.0.0.0:7001' as Address } : each;
     });

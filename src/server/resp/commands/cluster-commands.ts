@@ -51,7 +51,7 @@ const SUBCOMMANDS: readonly Row[] = [
     since: '3.0.0',
     complexity: PER_NODE,
     /**
-     * Also read by people and tools over plain connections, so it does not mark the client as
+     * People and tools also run this on non-cluster connections, so it does not mark the client as
      * cluster-aware.
      */
     run({ session, store }) {
@@ -94,7 +94,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: 'slot',
     summary: 'Counts the keys of a slot, as this node has it.',
     since: '3.0.0',
-    /** Counts the copies on this node, whether it is a primary or a fallback of the slot. */
+    /** Counts the local replicas, whether this node is a primary or a fallback of the slot. */
     run({ args, session, store }) {
       const slot = integer64(args[2]);
       if (slot === undefined) return NOT_AN_INTEGER;
@@ -169,13 +169,13 @@ interface NodeView {
   readonly peerPort: number;
   readonly isSelf: boolean;
   readonly isAlive: boolean;
-  /** Ascending, with adjacent ranges joined, so that all nodes print the same. */
+  /** The node's slot ranges, ascending and merged if adjacent, so that all nodes print the same. */
   readonly ranges: readonly Range[];
 }
 
 const WILDCARDS = new Set(['', '0.0.0.0', '::']);
 
-/** `[from, to, [host, port, id, metadata]]` for each range, ordered by slot. */
+/** Returns `[from, to, [host, port, id, metadata]]` for each range, ordered by slot. */
 export function slotsReply(status: ClusterStatus, localAddress: string): Reply {
   const entries: (readonly [from: number, Reply])[] = [];
   for (const node of nodeViews(status, localAddress)) {
@@ -185,7 +185,7 @@ export function slotsReply(status: ClusterStatus, localAddress: string): Reply {
   return entries.sort(([a], [b]) => a - b).map(([, entry]) => entry);
 }
 
-/** One shard for each node, with all of its ranges. */
+/** Returns one shard for each node, with all of its ranges. */
 export function shardsReply(status: ClusterStatus, localAddress: string): Reply {
   return nodeViews(status, localAddress).map((node) =>
     map([
@@ -207,7 +207,7 @@ function shardNode({ id, host, port, isAlive }: NodeView): Reply {
   ]);
 }
 
-/** One line for each node: `id host:port@peer-port flags - 0 0 epoch link-state range …`. */
+/** Returns one line per node: `id host:port@peer-port flags - 0 0 epoch link-state range …`. */
 export function nodesText(status: ClusterStatus, localAddress: string): string {
   const lines = nodeViews(status, localAddress).map((node) => {
     const flags = `${node.isSelf ? 'myself,' : ''}master${node.isAlive ? '' : ',fail'}`;
@@ -241,8 +241,8 @@ export function infoText(status: ClusterStatus): string {
 }
 
 /**
- * The address at which a client reaches `member`. If this node listens on all addresses, that is
- * the one through which the client came in.
+ * Returns the address at which a client reaches `member`. If this node listens on all addresses, it
+ * is the address that the client connected to.
  */
 export function clientEndpoint(member: MemberStatus, self: NodeId, localAddress: string) {
   const { host, port } = splitAddress(member.clientAddress);
@@ -251,7 +251,7 @@ export function clientEndpoint(member: MemberStatus, self: NodeId, localAddress:
 }
 
 /**
- * The ring as Redis Cluster clients see it: one primary for each slot, and no replicas.
+ * Returns the ring as Redis Cluster clients see it: one primary for each slot, and no replicas.
  *
  * In a leaderless ring every node is a primary of some slots and a replica of others. Clients,
  * however, give each node a single role, the first that they see, and would leave a node that they

@@ -1,6 +1,7 @@
-// SET … IFEQ, as in Valkey 8.1 and Redis 8.4: a key gets a value only while it has a certain one.
-// It is a read, and a write on the condition that nothing was written in between; if something was,
-// once more. So it is exact in every keyspace, and several siblings count as the newest one.
+// SET … IFEQ, as in Valkey 8.1 and Redis 8.4: sets a key only if it currently has the expected
+// value. It is a read followed by a write on the condition that nothing was written in between, and
+// is retried otherwise. So it is exact in every keyspace. With several siblings, the newest is
+// compared.
 
 import {
   keyspaceNumbered,
@@ -13,18 +14,20 @@ import { error, OK, type Reply } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
 import { KeyAccess, readRefusal } from './key-access.ts';
 
-/** Another attempt follows only if somebody wrote the very same value again. */
+/**
+ * Maximum number of attempts. A retry can write only if another client wrote the same value again.
+ */
 const ATTEMPTS_MAX = 100;
 export const TOO_BUSY = error('TRYAGAIN the key changes too often: nothing was written');
 
 interface Exchange {
   readonly expected: Buffer;
   readonly expiresAt: PutExpiry;
-  /** Whether to answer the value before. */
+  /** Whether to return the previous value. */
   readonly returnPrevious: boolean;
 }
 
-/** Answers as SET with XX does. */
+/** Runs SET … IFEQ, with the same replies as SET … XX. */
 export async function setIfEqual(
   call: Call,
   { expected, expiresAt, returnPrevious }: Exchange,

@@ -1,4 +1,4 @@
-// CONFIG: the parameters of Redis that clients and tools ask for, with the values that hold here.
+// CONFIG: the Redis parameters that clients and tools query, with the values that apply to Kvorum.
 //
 // Few can be set; they hold on all nodes (session/shared-settings.ts, and for `maxmemory`
 // Store.limits). Any parameter may be "set" to the value that it has, because many programs state
@@ -33,7 +33,7 @@ export const CONFIG_SUBCOMMANDS: readonly Row[] = [
     summary: 'Answers the parameters whose names match a glob.',
     since: '2.0.0',
     complexity: 'O(N) for N parameters',
-    /** Names are matched in any case, and each parameter is answered once. */
+    /** Names are matched case-insensitively, and each parameter is returned once. */
     run(call) {
       const globs = call.args.slice(2).map((pattern) => parseClientGlob(lowerCase(pattern)));
       const wanted = configParameters(call).filter(([name]) => {
@@ -82,8 +82,8 @@ function lowerCase(bytes: Buffer): Buffer {
 }
 
 /**
- * redis-benchmark asks for save and appendonly, redis_exporter for maxmemory, maxclients and
- * databases, session stores for notify-keyspace-events, BullMQ for maxmemory-policy.
+ * Returns all parameters. redis-benchmark reads save and appendonly; redis_exporter maxmemory,
+ * maxclients and databases; session stores notify-keyspace-events; BullMQ maxmemory-policy.
  */
 function configParameters({ server, store }: Call): readonly (readonly [string, string])[] {
   const { limits, diagnostics, events, tracking } = server;
@@ -115,7 +115,7 @@ function configParameters({ server, store }: Call): readonly (readonly [string, 
   ];
 }
 
-/** The field of the size limit that a parameter sets, or why its value is refused. */
+/** Returns the size limit field that a parameter sets, or the reason why its value is invalid. */
 function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | string {
   if (name === 'maxmemory') {
     const bytes = parseRedisSize(value);
@@ -132,7 +132,7 @@ function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | 
   return `argument must be between 1 and ${SAMPLES_MAX} inclusive`;
 }
 
-/** Checks all pairs before it changes anything, as Redis does. */
+/** Runs CONFIG SET. As in Redis, all pairs are validated before anything changes. */
 async function setParameters(call: Call): Promise<Reply> {
   const words = call.args.slice(2).map((word) => word.toString('latin1'));
   if (words.length % 2 === 1) return SYNTAX_ERROR;

@@ -43,7 +43,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     syntax: '[protover [AUTH username password] [SETNAME clientname]]',
     summary: 'Agrees on the protocol version and tells who the server is.',
     since: '6.0.0',
-    /** Applies either all of its options or, after an error, none. */
+    /** HELLO applies either all of its options or, after an error, none. */
     run(call) {
       const { args, session } = call;
       let protocol: 2 | 3 = session.protocol;
@@ -86,7 +86,6 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     syntax: '[username] password',
     summary: 'Logs in as a user; without a name as the user default.',
     since: '1.0.0',
-    /** `AUTH password` or `AUTH user password`. */
     run(call) {
       const { args, server } = call;
       if (args.length > 3) return SYNTAX_ERROR;
@@ -106,7 +105,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     since: '1.0.0',
     run({ args, session }) {
       if (args.length > 2) return error("ERR wrong number of arguments for 'ping' command");
-      // Among the messages of its channels a client of RESP2 expects only arrays.
+      // A RESP2 subscriber expects only arrays among its channel messages.
       if (session.protocol === 2 && isListening(session)) return ['pong', args[1] ?? ''];
       return args[1] ?? PONG;
     },
@@ -169,9 +168,9 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     summary: 'Chooses the keyspace of this connection by its number.',
     since: '1.0.0',
     /**
-     * Chooses a keyspace by its name or by its number, which is its database number. After a
-     * refused SELECT the connection has no keyspace, so that commands meant for another keyspace do
-     * not run in the previous one.
+     * Selects a keyspace by its name or by its number, which is its database number. After a failed
+     * SELECT the connection has no keyspace, so that commands meant for another keyspace do not run
+     * in the previous one.
      */
     run({ args, session, store }) {
       const called = printable(args[1] as Buffer);
@@ -228,7 +227,7 @@ function credentialsIn(name: Buffer | undefined, password: Buffer | undefined): 
   return { name: name?.toString('latin1') ?? '', password: password?.toString('latin1') ?? '' };
 }
 
-/** Gives the session the account of who logs in; then answers what `onDone` does. */
+/** Authenticates the session, then returns the result of `onDone`, or WRONGPASS on failure. */
 function login(
   { args, server, session }: Call,
   credentials: Credentials,
@@ -269,7 +268,9 @@ function selectKeyspace(session: Session, { number }: Keyspace): Reply {
   return OK;
 }
 
-/** READONLY and ASKING are sent only by clients that know Redis Cluster, so MOVED is understood. */
+/**
+ * Marks the client as understanding MOVED, because only cluster clients send READONLY and ASKING.
+ */
 export function markClusterAware({ session }: Call): Reply {
   session.isClusterAware = true;
   return OK;

@@ -50,7 +50,7 @@ export const COUNTER_COMMANDS = commandGroup('string', [
     run(call) {
       const given = integer64(call.args[2]);
       if (given === undefined) return NOT_AN_INTEGER;
-      // Its opposite does not fit into 64 bits.
+      // The negation of INT64_MIN does not fit into 64 bits.
       if (given === INT64_MIN) return error('ERR decrement would overflow');
       const by = Buffer.from(String(-given));
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', [by]);

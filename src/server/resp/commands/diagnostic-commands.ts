@@ -1,5 +1,5 @@
-// What monitoring tools ask beside INFO: SLOWLOG, LATENCY, MEMORY, MODULE, MONITOR and DEBUG. The
-// replies have the form of Redis, because exporters and consoles take them apart.
+// Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE, MONITOR and
+// DEBUG. The replies have the same shape as in Redis, because exporters and consoles parse them.
 
 import { noAnswer } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
@@ -71,7 +71,7 @@ const NO_LATENCY_EVENTS =
   'No latency event is recorded here. LATENCY HISTOGRAM shows how long commands take, ' +
   'SLOWLOG GET those that took long, and /metrics much more.';
 
-/** Events are those of Redis' own loop (fork, eviction), which Kvorum does not have. */
+/** LATENCY subcommands. Redis' latency events (fork, eviction) do not exist in Kvorum. */
 const LATENCY: readonly Row[] = [
   latency({ name: 'latest', arity: 2, summary: 'Answers no events.', run: () => [] }),
   latency({
@@ -135,7 +135,7 @@ function histograms({ args, server }: Call): Reply {
   );
 }
 
-/** Besides key and value an object has a context, its entry in the memtable, and a header. */
+/** Overhead of an object besides its key and value: its context, memtable entry and header. */
 const OBJECT_OVERHEAD_BYTES = 56;
 
 const MEMORY: readonly Row[] = [
@@ -193,7 +193,7 @@ const MEMORY: readonly Row[] = [
   }),
 ];
 
-/** The fields of Redis that monitoring tools read. */
+/** Returns the MEMORY STATS fields of Redis that monitoring tools read. */
 function memoryStats({ server, store }: Call): Reply {
   const { rss, heapTotal, heapUsed, external } = process.memoryUsage();
   const peak = process.resourceUsage().maxRSS * 1024;
@@ -286,7 +286,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     summary: 'Shows each command that this node gets from clients, until the connection ends.',
     since: '1.0.0',
     run({ server, session }) {
-      // The first line must not overtake the reply, which may wait for earlier ones.
+      // The first line must not overtake the reply to MONITOR, which may wait for earlier replies.
       session.afterReplies(() => {
         server.diagnostics.watch(session, (line) => server.tell(session, simple(line)));
       });

@@ -94,7 +94,7 @@ export const EXPIRY_COMMANDS = commandGroup('generic', [
   },
 ]);
 
-/** 1 if the expiry was changed, 0 if there is no such key. */
+/** Returns 1 if the expiry was changed, or 0 if there is no such key. */
 function changedReply(outcome: WriteOutcome): Reply {
   if (isUnwritten(outcome)) return unwritten(outcome);
   return outcome.kind === 'ok' ? 1 : 0;
@@ -124,22 +124,22 @@ function expireConditions(
 
 export interface ExpiryUnit {
   readonly isSeconds: boolean;
-  /** Counted from 1970 instead of from now. */
+  /** Whether the time is a Unix time instead of relative to now. */
   readonly isAbsolute: boolean;
 }
 
 export type ExpiryTime =
-  /** May be in the past, and even negative. */
+  /** The time may be in the past, and even negative. */
   | { readonly kind: 'at'; readonly wallMs: number }
   | { readonly kind: 'refused'; readonly reply: Reply };
 
 /**
  * Converts an expiry time from a client (seconds or milliseconds, relative or absolute) into
- * absolute milliseconds, and refuses what Redis refuses. Whether a negative time is allowed is for
- * the caller to decide. `command` is the name for the error text.
+ * absolute milliseconds, and rejects what Redis rejects. The caller decides whether a negative time
+ * is allowed. `command` is the name for the error text.
  *
- * The store keeps times in 53 bits. Redis has 64, so later times than the year 287,396 are stored
- * as the last moment that fits.
+ * The store keeps times in 53 bits and Redis in 64, so times after the year 287,396 are stored as
+ * the last moment that fits.
  */
 export function expiryTime(
   word: Buffer,

@@ -27,7 +27,7 @@ async function namesOfLibraries(): Promise<readonly string[]> {
   return listed.map(({ entries }) => entries[0]?.[1] as string).sort();
 }
 
-it('each call begins with fresh variables, also when it begins again for a key', async () => {
+it('each call starts with fresh variables, even when it is restarted for a key', async () => {
   const code = `#!lua name=a
     local calls, time = 0, nil
     redis.register_function('count', function(keys)
@@ -42,7 +42,7 @@ it('each call begins with fresh variables, also when it begins again for a key',
   assert.equal(await ask('GET', '{a}5'), '1');
 });
 
-it('a function that takes long goes to a thread, is seen there, and can be ended', async () => {
+it('a slow function moves to a thread, shows in STATS, and can be killed', async () => {
   const endless = "function(keys) redis.call('SET', keys[1], 1) while true do pcall(next) end end";
   await ask('FUNCTION', 'LOAD', library('endless', endless));
   const running = ask('FCALL', 'endless', '1', 'a', 'b');
@@ -59,7 +59,7 @@ it('a function that takes long goes to a thread, is seen there, and can be ended
   assert.equal(await ask('GET', 'a'), null);
 });
 
-it('all libraries together have a limit', async () => {
+it('the total size of all libraries is limited', async () => {
   const long = (name: string) => library(name, `function() return #'${'x'.repeat(135_000)}' end`);
   assert.equal(await ask('FUNCTION', 'LOAD', long('a')), 'a');
   assert.equal(await ask('FCALL', 'a', '0'), 135_000);
@@ -68,7 +68,7 @@ it('all libraries together have a limit', async () => {
   assert.deepEqual(await namesOfLibraries(), ['a']);
 });
 
-it('a user needs the rights to each command and key of a function', async () => {
+it('a user needs permission for each command and key of a function', async () => {
   await ask(
     'FUNCTION',
     'LOAD',
@@ -85,13 +85,13 @@ it('a user needs the rights to each command and key of a function', async () => 
   assert.match(String(await ask('FUNCTION', 'FLUSH')), /^-NOPERM/);
 });
 
-it('libraries go to redis-server and back with FUNCTION DUMP and RESTORE', NEEDS, async (t) => {
+it('FUNCTION DUMP and RESTORE are compatible with redis-server', NEEDS, async (t) => {
   const redis = await TestRedisServer.start();
   t.after(() => redis.stop());
   const say = (...words: readonly (string | Buffer)[]) => {
     return redis.ask(words.map((word) => Buffer.from(word)));
   };
-  // Redis compresses it.
+  // The code is long and repetitive, so Redis compresses it.
   const code = library('a', `function() return '${'long '.repeat(100)}' end`);
   await ask('FUNCTION', 'LOAD', code);
   const ours = (await client.run('FUNCTION DUMP')) as Buffer;

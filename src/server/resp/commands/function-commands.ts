@@ -1,4 +1,4 @@
-// FCALL and FUNCTION. Functions run as scripts do; scripts/libraries.ts says where they are kept.
+// FCALL and FUNCTION. Functions run like scripts; scripts/libraries.ts describes their storage.
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
@@ -39,7 +39,7 @@ const BAD_POLICY = error(
   'ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.',
 );
 
-/** `find`: how functions find the commands that they call. */
+/** Returns the function commands. Functions use `find` to look up the commands that they call. */
 export function functionCommands(find: FindCommand): CommandEntry[] {
   const complexity = 'That of the function and the commands that it calls';
   const syntax = 'function numkeys [key [key ...]] [arg [arg ...]]';
@@ -189,7 +189,7 @@ function librariesOf({ server, store }: Call): readonly Library[] {
   return server.scripts.libraries.list(store.libraries);
 }
 
-/** Has the cluster decide a change. Rejects with what it throws. */
+/** Changes the libraries through consensus. Rejects with any error that `next` throws. */
 async function change({ store }: Call, next: ChangeLibraries): Promise<Reply> {
   const oldNodes = await findNodesWithoutLibraries(store);
   if (oldNodes.length === 0) return changeReply(await store.changeLibraries(next), 'functions');

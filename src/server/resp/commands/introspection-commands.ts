@@ -19,7 +19,9 @@ const part = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
   categories: '@slow @connection',
 });
 
-/** COMMAND and its subcommands. `index` must hold these rows too by the time that they run. */
+/**
+ * Returns COMMAND and its subcommands. `index` must contain these rows too by the time they run.
+ */
 export function introspectionCommands(index: CommandIndex): CommandEntry[] {
   return commandGroup('server', [
     part({
@@ -126,25 +128,25 @@ function listRow(index: CommandIndex): Row {
   });
 }
 
-/** The commands that the arguments of COMMAND INFO and COMMAND DOCS name. */
+/** Looks up the commands that the arguments of COMMAND INFO and COMMAND DOCS name. */
 function named(index: CommandIndex, args: readonly Buffer[]): (CommandEntry | undefined)[] {
   return args.slice(2).map((name) => index.named(name.toString('latin1')));
 }
 
 /**
- * One node answers these for the whole cluster, unless nodes behave as in Redis Cluster: see
+ * Commands that one node serves for the whole cluster, unless nodes behave as in Redis Cluster: see
  * scan-commands.ts.
  */
 const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
 
 /**
- * A command as COMMAND and COMMAND INFO describe it. Drivers read it by position and are strict
- * about its shape: ten elements, with flags and categories as sets of simple strings and tips as a
- * set of bulk strings.
+ * Describes a command for COMMAND and COMMAND INFO. Drivers read the reply by position and are
+ * strict about its shape: ten elements, with flags and categories as sets of simple strings and
+ * tips as a set of bulk strings.
  */
 function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
   const { name, arity, flags, keys, categories, tips, subcommands } = command;
-  // Redis gives no positions where an argument decides them.
+  // Redis reports no key positions if an argument determines them.
   const places = keys.countAt === undefined ? keys : NO_PLACES;
   const isClusterWide = redirect !== 'moved' && CLUSTER_WIDE.includes(name);
   return [
@@ -163,7 +165,10 @@ function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
   ];
 }
 
-/** Here `lastkey` counts from the first key; in COMMAND it is an absolute position. */
+/**
+ * Formats a key specification. Its `lastkey` is relative to the first key; in COMMAND it is
+ * absolute.
+ */
 function keySpec({ first, last, step, countAt, access, notes }: KeySpec): Reply {
   const range: Reply = map([
     ['lastkey', last < 0 ? last : last - first],
@@ -192,7 +197,7 @@ function keySpec({ first, last, step, countAt, access, notes }: KeySpec): Reply 
   ]);
 }
 
-/** A command as COMMAND DOCS describes it: its name and a map. */
+/** Describes a command for COMMAND DOCS: its name and a map. */
 function commandDocs(command: CommandEntry): readonly [Reply, Reply] {
   const { summary, since, group, complexity } = command.docs;
   const entries: (readonly [Reply, Reply])[] = [
@@ -208,8 +213,8 @@ function commandDocs(command: CommandEntry): readonly [Reply, Reply] {
 }
 
 /**
- * The arguments, from which redis-cli builds its hints. Text in brackets and alternatives are given
- * as one piece: `[NX | XX]` becomes an optional argument `NX | XX`.
+ * Returns the arguments from which redis-cli builds its hints. Text in brackets and alternatives
+ * are returned as one piece: `[NX | XX]` becomes an optional argument `NX | XX`.
  */
 function syntaxArguments({ syntax, keys }: CommandEntry): readonly Reply[] {
   const pieces = [...syntax.matchAll(/\[((?:[^[\]]|\[[^[\]]*\])*)\]|<([^>]*)>|(\S+)/g)];

@@ -1,7 +1,7 @@
-// How a command reads and writes keys, in the keyspace that the session had when it began: if
-// possible together with what other clients ask for in the same turn of the event loop. It also
-// counts hits and misses, remembers the last write for WAIT, and tells who listens what has
-// happened to keys.
+// Reads and writes keys for a command, in the keyspace that the session had when the command
+// started. Where possible, requests are batched with those of other clients in the same event-loop
+// tick. It also counts hits and misses, records the last write for WAIT, and publishes keyspace
+// events.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
@@ -35,8 +35,8 @@ export class KeyAccess {
   #requests: BatchedRequests | undefined;
 
   /**
-   * Create it before the first `await` of the command. `putEvent` is what listeners hear of its
-   * writes instead of `set`; `none`: the command itself tells them.
+   * Create the instance before the command's first `await`. `putEvent` is the event published for
+   * its writes instead of `set`; with `none` the command publishes its own events.
    */
   constructor(call: Call, keyspace = call.session.keyspace, putEvent?: EventName | 'none') {
     this.#call = call;
@@ -77,7 +77,7 @@ export class KeyAccess {
     return this.writeThen(key, change, itself, options);
   }
 
-  /** Lets an edit compute the value of a key, and answers what the edit does. */
+  /** Applies a read-modify-write to a key and returns its reply. */
   edit(key: Buffer, name: Edit['name'], words: readonly Buffer[]): MaybePromise<Reply> {
     const edit: Edit = { kind: 'edit', name, words };
     const refusal = refusalOf(edit);
@@ -96,7 +96,7 @@ export class KeyAccess {
   ): MaybePromise<Answer> {
     const { store } = this.#call;
     const request = { keyspace: this.#keyspace, key, change, ...options };
-    // Only the value before tells whether the key is new.
+    // Only the previous value shows whether the key is new.
     const needsPrevious = change.kind !== 'delete' && this.#events.wants('new');
     const asked = needsPrevious ? { ...request, returnPrevious: true } : request;
     const alone = () => store.write(asked);
@@ -108,7 +108,9 @@ export class KeyAccess {
     });
   }
 
-  /** A client that keeps the value is told of all changes from here on. */
+  /**
+   * Registers the read with client tracking, so that the client is notified of all later changes.
+   */
   #noteReading(key: Buffer): void {
     const { isTracked, server, session } = this.#call;
     if (isTracked) server.tracking.reads(session, this.#keyspace, key);
@@ -133,9 +135,9 @@ export class KeyAccess {
     if (usage !== undefined) usage.valueBytes = Math.max(usage.valueBytes, value?.length ?? 0);
   }
 
-  /** Some writes answer the value before, as a read does. */
+  /** Counts a hit or miss for a write that returns the previous value, as for a read. */
   #noteMiss(key: Buffer, outcome: WriteOutcome): void {
-    // RENAME asks for the previous value of its target, which is no read.
+    // RENAME fetches the previous value of its target, but that does not count as a read.
     if (isUnwritten(outcome) || this.#putEvent === 'none') return;
     const isMiss = outcome.previous === undefined;
     countRead(this.#call.server.counters, isMiss ? 'missing' : 'found');
@@ -174,7 +176,9 @@ export { INT64_MAX, INT64_MIN, integer64 } from '../../../base/integer64.ts';
 export const NOT_AN_INTEGER: Reply = error('ERR value is not an integer or out of range');
 export const SYNTAX_ERROR: Reply = error('ERR syntax error');
 
-/** The error for a read that gave no usable value; undefined if it found a value or no key. */
+/**
+ * Returns the error for a read without a usable result; undefined if it found a value or no key.
+ */
 export function readRefusal(outcome: GetOutcome): Reply | undefined {
   if (outcome.kind === 'no-answer') return noAnswer(outcome);
   if (outcome.kind === 'found' && outcome.merge?.kind === 'unmerged') {

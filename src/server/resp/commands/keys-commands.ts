@@ -1,5 +1,5 @@
-// DEL, UNLINK, EXISTS, TOUCH, TYPE and MOVE: commands about keys, whatever value they hold. A
-// command with several keys works on them in parallel (many-keys.ts).
+// DEL, UNLINK, EXISTS, TOUCH, TYPE and MOVE: commands on keys, regardless of their value. A command
+// with several keys processes them in parallel (many-keys.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { noAnswer } from '../protocol/error-replies.ts';
@@ -97,8 +97,8 @@ export const KEY_COMMANDS = commandGroup('generic', [
 ]);
 
 /**
- * DEL and UNLINK are the same here: a delete writes a tombstone, and there is no memory to free
- * later.
+ * Runs DEL and UNLINK, which are identical: a delete writes a tombstone, and there is no memory to
+ * free later.
  */
 export function deleteKeys(call: Call): MaybePromise<Reply> {
   const written = new ManyKeys(call).write(() => ({ kind: 'delete' }), 1);
@@ -106,8 +106,8 @@ export function deleteKeys(call: Call): MaybePromise<Reply> {
 }
 
 /**
- * A key that is given twice counts twice. TOUCH is the same as EXISTS, because keys have no time of
- * last access.
+ * Runs EXISTS and TOUCH. A key that is given twice counts twice. The access time for TOUCH is
+ * recorded in recorded-call.ts.
  */
 export function countExisting(call: Call): MaybePromise<Reply> {
   let count = 0;

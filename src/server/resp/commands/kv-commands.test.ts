@@ -7,7 +7,7 @@ import { NodeStore } from '../test-node-store.ts';
 import { TestStore } from '../test-store.ts';
 
 describe('KV.GET, KV.PUT, KV.DEL', () => {
-  it('refuse what they do not understand, and write nothing', async () => {
+  it('reject invalid options and write nothing', async () => {
     const client = new TestConnection(new NodeStore());
     const cases = [
       ['KV.GET a W 1', /^-ERR unknown option 'W', there are R, AFTER \[BAD_OPTION\]$/],
@@ -35,7 +35,7 @@ describe('KV.GET, KV.PUT, KV.DEL', () => {
     assert.equal(shown(await client.run('EXISTS a')), 0);
   });
 
-  it('say what became of siblings; who has one place for them is told of more', async () => {
+  it('report the merge result; single-value commands fail on unmerged siblings', async () => {
     const store = new NodeStore();
     const client = new TestConnection(store);
     await client.run('SET k x');
@@ -53,7 +53,7 @@ describe('KV.GET, KV.PUT, KV.DEL', () => {
     }
   });
 
-  it('say the same as GET, SET and DEL, and more', async () => {
+  it('return what GET, SET and DEL do, plus a context and a receipt', async () => {
     const store = new TestStore();
     const client = new TestConnection(store);
     const ask = async (line: string) => fields(await client.run(line));

@@ -7,12 +7,12 @@
 //   KV.DEL key [CONTEXT c] [IF i] [W l]                  → applied, context, receipt
 //
 // - R and W: a number of replicas, or one, quorum, local-quorum, each-quorum, all.
-// - AFTER: the answer must be at least as new as context c. Sessions use it.
-// - KV.PUT takes PXAT and a time in milliseconds since 1970 instead of TTL.
+// - AFTER: the result must be at least as new as context c. Sessions use it.
+// - Instead of TTL, KV.PUT accepts PXAT with a Unix time in milliseconds.
 // - IF: `absent`, `present`, or `unchanged` since the context was read.
 //
-// In a keyspace with a merge function KV.GET answers the merged value and the number of siblings
-// (merged-from). If the merge failed, it answers all siblings and the reason (merge-failed).
+// In a keyspace with a merge function, KV.GET returns the merged value and the number of siblings
+// (merged-from). If the merge failed, it returns all siblings and the reason (merge-failed).
 // Replies are maps in RESP3 and flat arrays of names and values in RESP2.
 
 import { printable } from '../../../base/byte-text.ts';
@@ -39,7 +39,7 @@ import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF is absent, present or unchanged [BAD_OPTION]');
-/** 100 years. A larger number is a mistake, such as a Unix time. */
+/** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
 const TTL_MS_MAX = 100 * 365 * 86_400_000;
 
 export const KV_COMMANDS = commandGroup('kvorum', [
@@ -136,7 +136,7 @@ async function write(
   return writeReply(call.store, keyspace, outcome);
 }
 
-/** The reply to KV.GET. */
+/** Builds the reply to KV.GET. */
 export function readReply(store: Store, keyspace: KeyspaceNumber, outcome: GetOutcome): Reply {
   if (outcome.kind === 'no-answer') return noAnswer(outcome);
   const values = outcome.kind === 'found' ? outcome.values : [];
@@ -149,7 +149,7 @@ export function readReply(store: Store, keyspace: KeyspaceNumber, outcome: GetOu
   ]);
 }
 
-/** The reply to KV.PUT and KV.DEL. */
+/** Builds the reply to KV.PUT and KV.DEL. */
 export function writeReply(store: Store, keyspace: KeyspaceNumber, outcome: WriteOutcome): Reply {
   if (isUnwritten(outcome)) return unwritten(outcome);
   // The condition did not hold, or there was no value to delete.
@@ -161,7 +161,7 @@ export function writeReply(store: Store, keyspace: KeyspaceNumber, outcome: Writ
   ]);
 }
 
-/** What a request has obtained, as the last fields of a reply. */
+/** Returns the receipt of a request as the last fields of a reply. */
 export function receiptFields(store: Store, receipt: Receipt): (readonly [Reply, Reply])[] {
   const { nodes, fallbacks, durability, epoch, token } = receipt;
   return [
@@ -174,7 +174,7 @@ export function receiptFields(store: Store, receipt: Receipt): (readonly [Reply,
   ];
 }
 
-/** Empty unless a merge function was applied. */
+/** Returns the reply fields that report a merge; empty unless a merge function was applied. */
 function mergeFields(merge: MergeReport | undefined): (readonly [Reply, Reply])[] {
   if (merge === undefined) return [];
   if (merge.kind === 'merged') return [['merged-from', merge.siblingsCount]];
@@ -192,7 +192,7 @@ export type KvOptions =
   | { readonly kind: 'refused'; readonly reply: Reply };
 
 /**
- * Reads the options of a KV command from argument `from` on. They may come in any order and in any
+ * Parses the options of a KV command from argument `from` on. They may come in any order and letter
  * case; each may occur once and takes one argument.
  */
 export function kvOptions(
@@ -215,9 +215,7 @@ export function kvOptions(
   return { kind: 'options', values };
 }
 
-/**
- * A whole number from 1 to `most`; undefined if `word` is; an error reply if it is anything else.
- */
+/** Parses an integer from 1 to `maximum`. Returns undefined without `word`, or an error reply. */
 export function numberIn(
   name: KvOption,
   word: Buffer | undefined,
@@ -229,7 +227,9 @@ export function numberIn(
   return badOption(`${name} is a whole number from 1 to ${most}`);
 }
 
-/** The consistency level in `word`; undefined if `word` is; an error reply if it is malformed. */
+/**
+ * Parses a consistency level. Returns undefined without `word`, or an error reply if it is invalid.
+ */
 export function levelOf(
   name: 'R' | 'W',
   word: Buffer | undefined,

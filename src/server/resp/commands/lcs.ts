@@ -1,4 +1,4 @@
-// LCS: the longest common subsequence of two values, by the usual table of lengths.
+// LCS: the longest common subsequence of two values, by the standard dynamic programming table.
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { Clock } from '../../../host/host.ts';
@@ -26,14 +26,14 @@ interface LcsOptions {
   readonly lengthMin: bigint;
 }
 
-/** A run of equal bytes: where it begins in each value, and its length. */
+/** A run of equal bytes: its start offset in each value, and its length. */
 interface Match {
   readonly a: number;
   readonly b: number;
   readonly length: number;
 }
 
-/** Answers LCS for the values of its two keys. */
+/** Returns the reply of LCS for the values of its two keys. */
 export async function longestCommonSubsequence(
   { args, server }: Call,
   a: Buffer,
@@ -46,7 +46,7 @@ export async function longestCommonSubsequence(
   if (cells > CELLS_MAX) return TOO_LARGE;
   const compare = async () => replyOf(a, b, await lengthsOf(a, b, server.clock), options);
   if (cells <= CELLS_PER_STEP) return compare();
-  // A node has one large table at a time.
+  // A node computes only one large table at a time.
   return server.transactions.inLine('lcs', compare);
 }
 
@@ -92,7 +92,10 @@ function matchReply({ a, b, length }: Match, withLength: boolean): Reply {
   return withLength ? [...ranges, length] : ranges;
 }
 
-/** The length for the first i bytes of `a` and the first j of `b` is at i × (b.length + 1) + j. */
+/**
+ * Builds the table. The LCS length of the first i bytes of `a` and the first j of `b` is at index i
+ * × (b.length + 1) + j.
+ */
 async function lengthsOf(a: Buffer, b: Buffer, clock: Clock): Promise<Uint16Array> {
   const width = b.length + 1;
   const lengths = new Uint16Array((a.length + 1) * width);
@@ -122,7 +125,7 @@ function fillCells(a: Buffer, b: Buffer, lengths: Uint16Array, from: number): vo
   }
 }
 
-/** Goes back through the table as Redis does, so that of several answers it is the same one. */
+/** Backtracks through the table as Redis does, so that both pick the same of several solutions. */
 function matchesIn(a: Buffer, b: Buffer, lengths: Uint16Array): Match[] {
   const width = b.length + 1;
   const matches: Match[] = [];

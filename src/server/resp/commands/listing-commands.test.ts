@@ -5,7 +5,7 @@ import { connect } from '../../../client/kvorum-client.ts';
 import { startTestServer } from '../test-resp-server.ts';
 import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 
-test('our client lists the keys of all nodes also where SCAN has those of one', async () => {
+test('our client lists the keys of all nodes even if SCAN covers only one', async () => {
   const store = new TestStore();
   const server = await startTestServer({ store, redirect: 'moved' });
   const clientAddress = `127.0.0.1:${server.info.port}` as Address;

@@ -1,11 +1,11 @@
-// KV.KEYSPACES and KV.SCAN list what a cluster has, for programs that copy all of it.
+// KV.KEYSPACES and KV.SCAN list the contents of a cluster, for programs that copy all of it.
 //
 //   KV.KEYSPACES                              → [number, name, keys] of each keyspace
 //   KV.SCAN cursor [COUNT n] [MATCH pattern] [SLOTS from to]
 //                                             → the next cursor and some keys, as SCAN
 //
-// Unlike SCAN and DBSIZE they speak of the whole cluster whatever the setting `redirect` says. With
-// SLOTS, several connections can share the work.
+// Unlike SCAN and DBSIZE, these commands cover the whole cluster regardless of the `redirect`
+// setting. With SLOTS, several connections can share the work.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { slotOf } from '../../../ring/slot.ts';
@@ -71,7 +71,7 @@ interface Options {
   readonly last: Slot;
 }
 
-/** Undefined if the words are no options. */
+/** Parses the options of KV.SCAN. Returns undefined if they are invalid. */
 function scanOptions(words: readonly Buffer[]): Options | undefined {
   let count = COUNT_DEFAULT;
   let pattern: Buffer | undefined;

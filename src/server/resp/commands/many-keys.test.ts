@@ -5,7 +5,7 @@ import type { WriteOutcome, WriteRequest } from '../../../node/store.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { TestPlainRequests, TestStore } from '../test-store.ts';
 
-/** Throws `refusal` for every write for which `isRefused` answers true. */
+/** A store that throws `refusal` for every write for which `isRefused` returns true. */
 class RefusingStore extends TestStore {
   tried = 0;
   readonly #refusal: KvorumError;
@@ -28,7 +28,7 @@ const pairs = Array.from({ length: 1_000 }, (_, i) => [`k${i}`, `${i}`]).flat();
 const keys = pairs.filter((_, place) => place % 2 === 0);
 
 describe('a command over many keys', () => {
-  it('tries the keys again for which there was no place', async () => {
+  it('retries the keys that were rejected because of overload', async () => {
     const overloaded = new KvorumError('OVERLOADED', 'no place', 'Later.');
     const store = new RefusingStore(overloaded, (tried) => tried % 3 === 0);
     const client = new TestConnection(store);
@@ -37,7 +37,7 @@ describe('a command over many keys', () => {
     assert.equal(await client.runWords(words('DEL', ...keys, ...keys)), 1_000);
   });
 
-  it('says how many keys were written when the disk is full in the middle', async () => {
+  it('reports how many keys were written if the disk fills up midway', async () => {
     const full = new KvorumError('DISK_FULL', 'no space', 'Free some.');
     const store = new RefusingStore(full, (tried) => tried > 300);
     const client = new TestConnection(store);
@@ -52,7 +52,7 @@ describe('a command over many keys', () => {
     assert.match(none, /^-MISCONF .*no space \(Free some\.\) \[DISK_FULL\]$/);
   });
 
-  it('lets its keys travel with those of other clients, as far as they can', async () => {
+  it('batches its keys with those of other clients where possible', async () => {
     const store = new TestStore();
     const plain = new TestPlainRequests(store);
     store.plain = plain;
@@ -73,7 +73,7 @@ describe('a command over many keys', () => {
     assert.deepEqual(reply.map(String), [...keys.map((_, i) => `${i}`), 'null']);
   });
 
-  it('answers in the order of the keys, however large their values are', async () => {
+  it('replies in key order, however large the values are', async () => {
     const client = new TestConnection(new TestStore());
     const values = keys.map((key, i) => Buffer.alloc(i % 100 < 3 ? 1024 * 1024 : 8, key));
     for (const [i, key] of keys.entries()) {
@@ -85,7 +85,7 @@ describe('a command over many keys', () => {
     assert.ok(reply.every((value, i) => value?.equals(values[i] as Buffer)));
   });
 
-  it('lets others have their turn', async () => {
+  it('yields to other clients', async () => {
     const client = new TestConnection(new TestStore());
     const many = Array.from({ length: 50_000 }, (_, i) => Buffer.from(`k${i}`));
     let turns = 0;

@@ -1,9 +1,9 @@
-// Runs one command over many keys, up to a million. Each key is read or written by itself, a
-// limited number at the same time, and of each outcome only what the reply needs is kept. The work
+// Runs one command over many keys, up to a million. Each key is read or written separately, with
+// limited concurrency, and only the part of each outcome that the reply needs is kept. The work
 // pauses every few milliseconds so that other clients are served.
 //
-// The command as a whole was admitted, and a client could not tell which keys were refused. So a
-// key that the node refuses because of overload is retried for a while.
+// The command as a whole was admitted, and a client could not tell which keys were rejected. So a
+// key that the node rejects because of overload is retried for a while.
 
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
@@ -22,9 +22,9 @@ import { StagedStore } from '../transactions/staged-store.ts';
 import { KeyAccess } from './key-access.ts';
 
 const RETRY_MS = 10;
-/** Keys in the first part of a reply, while the size of the values is unknown. */
+/** Number of keys in the first part of a reply, while the size of the values is unknown. */
 const FIRST_PIECE_KEYS = 4;
-/** The most keys in a later part. */
+/** Maximum number of keys in each later part of a reply. */
 const PIECE_KEYS = 1_024;
 const PIECE_BYTES = 4 * 1024 * 1024;
 /** Number of sets among which SeenKeys divides the keys. */
@@ -35,7 +35,7 @@ export class ManyKeys {
   readonly #keys: KeyAccess;
   readonly #slices: TimeSlices;
 
-  /** Create it before the first `await` of the command. */
+  /** Create the instance before the command's first `await`. */
   constructor(call: Call) {
     this.#call = call;
     this.#keys = new KeyAccess(call);
@@ -91,12 +91,12 @@ export class ManyKeys {
   }
 
   /**
-   * Answers an array with one reply for each key, in order, which is read as fast as the client
-   * takes it.
+   * Returns a streamed array with one reply per key, in order. Keys are read only as fast as the
+   * client consumes the replies.
    */
   inOrder(keys: readonly Buffer[], answer: (outcome: GetOutcome) => Reply): MaybePromise<Reply> {
     let from = 0;
-    // A transaction has read its keys already.
+    // A transaction has already read its keys, so it can start with a full-sized part.
     let atOnce = this.#call.store instanceof StagedStore ? PIECE_KEYS : FIRST_PIECE_KEYS;
     return streamedArray(keys.length, () => {
       if (from === keys.length) return undefined;
@@ -131,9 +131,8 @@ export class ManyKeys {
   }
 
   /**
-   * Runs one item after the other while they end at once, as they do in scripts. From the first one
-   * that has to wait on, as many run at the same time as one connection may have commands in
-   * flight.
+   * Runs the items one after another as long as they finish synchronously, as they do in scripts.
+   * Once an item has to wait, the rest run concurrently, up to a connection's in-flight limit.
    */
   #each<Item>(items: Iterable<Item>, run: (item: Item) => MaybePromise<void>): MaybePromise<void> {
     const iterator = items[Symbol.iterator]();
@@ -171,7 +170,10 @@ export class ManyKeys {
     await Promise.all(Array.from({ length }, (_, at) => work(at === 0 ? waiting : undefined)));
   }
 
-  /** What `run` answers at once was not refused. */
+  /**
+   * Calls `run` and retries it on OVERLOADED. A synchronous result was not rejected, so needs no
+   * retry.
+   */
   #retryingOverload<Outcome>(run: () => MaybePromise<Outcome>): MaybePromise<Outcome> {
     try {
       const outcome = run();
@@ -209,7 +211,7 @@ export class WriteSummary {
   #thrown: KvorumError | undefined;
   #leastReplicated: WriteOk | undefined;
 
-  /** Keys that were written. */
+  /** Number of keys that were written. */
   get written(): number {
     return this.#written;
   }
@@ -219,7 +221,7 @@ export class WriteSummary {
     return this.#thrown;
   }
 
-  /** The successful write with the fewest copies, because WAIT must hold for all keys. */
+  /** The successful write with the fewest replicas, because WAIT must hold for all keys. */
   get leastReplicated(): WriteOk | undefined {
     return this.#leastReplicated;
   }
@@ -236,21 +238,22 @@ export class WriteSummary {
     }
   }
 
-  /** The key was not written, and no further one will be tried. */
+  /** Records a key whose write threw. No further key will be tried. */
   fail(thrown: KvorumError): void {
     this.#thrown ??= thrown;
     this.skip();
   }
 
-  /** A key that was not tried. */
+  /** Records a key that was not tried. */
   skip(): void {
     this.#keys += 1;
     this.#failed += 1;
   }
 
   /**
-   * The error reply for the command; undefined if no write failed. It says "nothing was written"
-   * only if that is true of every key. If the very first key threw, failure() throws that error.
+   * Returns the error reply for the command, or undefined if no write failed. The reply says
+   * "nothing was written" only if that is true of every key. If the very first key threw, failure()
+   * throws that error.
    */
   failure(): Reply | undefined {
     if (this.#failed === 0) return undefined;
@@ -303,7 +306,7 @@ class Piece {
   }
 }
 
-/** The indexes of the keys in `args`, from the last to the first, at a distance of `step`. */
+/** Yields the indexes of the keys in `args`, from the last to the first, `step` apart. */
 export function* keyIndexesBackward(args: readonly Buffer[], step: 1 | 2): Generator<number, void> {
   for (let at = args.length - step; at >= 1; at -= step) yield at;
 }
@@ -312,7 +315,7 @@ export function* keyIndexesBackward(args: readonly Buffer[], step: 1 | 2): Gener
 export class SeenKeys {
   readonly #sets = new Map<number, Set<string>>();
 
-  /** Returns whether the key is new. */
+  /** Adds a key and returns whether it is new. */
   add(key: Buffer): boolean {
     const part = keyHash(key) % SETS;
     const known = this.#sets.get(part) ?? new Set<string>();

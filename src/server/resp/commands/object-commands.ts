@@ -1,4 +1,4 @@
-// OBJECT: how Redis would hold a value. Consoles show it beside each key.
+// OBJECT: reports how Redis would store a value. Redis GUIs show this next to each key.
 
 import {
   type EvictionPolicy,
@@ -11,7 +11,7 @@ import { error, type Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { integer64, KeyAccess } from './key-access.ts';
 
-/** Redis embeds shorter strings in their object. */
+/** Redis embeds strings up to this size in their object. */
 const EMBEDDED_BYTES_MAX = 44;
 const ADJUSTING =
   'Please note that when switching between policies at runtime LRU and LFU data will take some ' +
@@ -23,7 +23,7 @@ const IS_LFU = error(
   `ERR An LFU maxmemory policy is selected, idle time not tracked. ${ADJUSTING}`,
 );
 
-/** A value that was found, with a function that asks how its key was used. */
+/** A value that was found, with a function that returns the access statistics of its key. */
 interface Found {
   readonly value: Buffer;
   readonly policy: EvictionPolicy;
@@ -48,7 +48,7 @@ const about = (
     if (read.kind === 'missing') return null;
     if (read.kind !== 'found') return noAnswer(read);
     const { value, time } = read.values[0] as LiveValue;
-    // What a transaction has written has no time yet.
+    // A value written by the current transaction has no timestamp yet.
     const ageMs = millisOf(time) === 0 ? 0 : Math.max(0, store.wallMs() - millisOf(time));
     const { policy } = store.limits.limitOf(keyspace);
     return answer({ value, policy, accesses: () => store.limits.accessesOf(keyspace, key, ageMs) });
@@ -72,7 +72,7 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
           since: '2.2.3',
         },
         ({ value }) => {
-          // Redis holds a value as a number if it is written as numbers are.
+          // Redis stores a value as a number if it is a canonical integer.
           if (integer64(value) !== undefined) return 'int';
           return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
         },

@@ -1,7 +1,7 @@
 // SUBSCRIBE, PUBLISH and their kin. A message reaches all who listen, on whatever node: this one
 // tells its own clients at once, and asks the other nodes to tell theirs (notify/).
 //
-// It is not kept. Who is cut off for a moment misses it, as with Redis.
+// Messages are not stored. As with Redis, a subscriber that is briefly disconnected misses them.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
@@ -18,7 +18,7 @@ import { TimeSlices } from '../session/time-slices.ts';
 import { SeenKeys } from './many-keys.ts';
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
-/** Names per part of a long reply. */
+/** Number of names per part of a long reply. */
 const PIECE_NAMES = 10_000;
 const CATEGORIES = '@pubsub @slow';
 const PER_NAME = 'O(N) for N names';
@@ -94,7 +94,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
   },
 ]);
 
-/** The commands that begin and end listening. */
+/** Returns the subscribe and unsubscribe commands for one kind of subscription. */
 function listenerRows({ name, scope, since, what, syntax }: Kin): Row[] {
   const keys = scope === 'shardChannels' ? allKeys('not_key') : undefined;
   const common = { flags: LISTENING_FLAGS, keys, categories: CATEGORIES, since };
@@ -138,7 +138,7 @@ function publish(
 ): Reply | Promise<Reply> {
   const [, channel, message] = args as readonly [Buffer, Buffer, Buffer];
   checkChannelName(channel);
-  // The others first: while they are on their way, this node tells its own clients.
+  // Forward to the other nodes first, so that local delivery overlaps with the network round trip.
   const asked = store.servers.ask(encodeQuestion({ kind: 'publish', scope, channel, message }));
   const here = server.channels.publish(scope, channel, message);
   return asked === undefined ? here : asked.then((answers) => sumOf([here], answers)[0] ?? here);
@@ -192,7 +192,7 @@ function countsRow(name: string, scope: Scope, since: string): Row {
   };
 }
 
-/** The names go to each other node in one frame. */
+/** Throws if the names are too large for the single frame in which they are sent to each node. */
 function checkNamesFitFrame(names: readonly Buffer[]): void {
   const bytes = names.reduce((sum, { length }) => sum + length, 0);
   const bytesMax = DEFAULT_SUBSCRIPTION_LIMITS.connection.bytes;
@@ -201,7 +201,7 @@ function checkNamesFitFrame(names: readonly Buffer[]): void {
   throw new KvorumError('VALUE_TOO_LARGE', message, 'Ask for fewer channels at a time.');
 }
 
-/** The distinct names that have a subscriber on any node, and match `glob` if there is one. */
+/** Returns the distinct names that have a subscriber on any node and match `glob`, if given. */
 async function namesOf(call: Call, scope: Scope, glob?: Glob): Promise<Buffer[]> {
   const answers = await askOthers(call, { kind: 'names', scope });
   const seen = answers.length > 0 ? new SeenKeys() : undefined;
@@ -212,8 +212,8 @@ async function namesOf(call: Call, scope: Scope, glob?: Glob): Promise<Buffer[]>
 }
 
 /**
- * Cluster clients ask every node and add up, so with `redirect = "moved"` each speaks for itself,
- * as in SCAN.
+ * Sends a request to all other nodes. With `redirect = "moved"` each node reports only for itself,
+ * as in SCAN, because cluster clients query every node and add up the results.
  */
 async function askOthers({ store, server }: Call, question: Question): Promise<readonly Buffer[]> {
   if (server.redirect === 'moved') return [];

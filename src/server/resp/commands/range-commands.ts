@@ -1,4 +1,4 @@
-// Parts of values: APPEND, GETRANGE, SUBSTR, SETRANGE and LCS.
+// Commands on parts of values: APPEND, GETRANGE, SUBSTR, SETRANGE and LCS.
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { GetOutcome } from '../../../node/store.ts';
@@ -89,21 +89,23 @@ async function compareValues(call: Call): Promise<Reply> {
   return longestCommonSubsequence(call, a, b);
 }
 
-/** The value, empty for an absent key; or the error of a read that gave none. */
+/** Returns the value of a read (empty for a missing key), or the error reply if the read failed. */
 export function stringOf(outcome: GetOutcome): Reply {
   const refusal = readRefusal(outcome);
   if (refusal !== undefined) return refusal;
   return outcome.kind === 'found' ? (outcome.values[0]?.value ?? EMPTY) : EMPTY;
 }
 
-/** Redis checks this before both ends are moved into the value. */
+/**
+ * Whether a negative range is reversed. Redis checks this before clamping both ends to the value.
+ */
 export function isReversed(start: bigint, end: bigint): boolean {
   return start < 0n && end < 0n && start > end;
 }
 
 /**
- * The range in Redis' terms: both ends belong to it, and negative ones count from the end.
- * Undefined if it is empty.
+ * Resolves a range as Redis does: both ends are inclusive, and negative indexes count from the end.
+ * Returns undefined if the range is empty.
  */
 export function rangeOf(
   start: bigint,

@@ -15,16 +15,16 @@ const TRANSCRIPTS = new URL('testdata/', import.meta.url);
 
 /** Intended differences from Redis, and their reasons. */
 const DIFFERENCES: Readonly<Record<string, string>> = {
-  // Redis repeats a name without wildcards as it was typed; we answer the name of the parameter.
+  // Redis echoes a name without wildcards as it was typed; we return the canonical parameter name.
   'CONFIG GET MaxMemory': '*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n',
   // Our hint follows the standard text.
   'SELECT a':
     '-ERR there is no keyspace "a" (There are: default (0), second (1).) [NO_SUCH_KEYSPACE]\r\n',
   'SELECT 99':
     '-ERR DB index is out of range (there are: default (0), second (1)) [NO_SUCH_KEYSPACE]\r\n',
-  // Keys of the year 292,277,026 expire in the year 287,396 instead: 53 bits of milliseconds.
+  // An expiry in the year 292,277,026 is stored as the year 287,396: 53 bits of milliseconds.
   'PEXPIRETIME far': `:${Number.MAX_SAFE_INTEGER}\r\n`,
-  // Redis has them from 7.2 on.
+  // Redis has these commands only from 7.2 on.
   'CLIENT NO-TOUCH on': '+OK\r\n',
   'CLIENT SETINFO LIB-NAME ioredis': '+OK\r\n',
   'CLIENT SETINFO lib-ver "1 2"':
@@ -39,7 +39,7 @@ const DIFFERENCES: Readonly<Record<string, string>> = {
   'CONFIG GET appendonly': '*2\r\n$10\r\nappendonly\r\n$3\r\nyes\r\n',
 };
 
-/** The note on a key specification is prose, which we write in our own words. */
+/** Removes the notes of key specifications, because they are prose that we word differently. */
 function withoutNoteTexts(reply: string): string {
   return reply.replace(/(\$5\r\nnotes\r\n)\$\d+\r\n.*/g, '$1');
 }

@@ -1,5 +1,5 @@
-// Sends the same drawn commands, valid and invalid, to redis-server and to our commands. The RESP2
-// replies must be equal byte for byte, and so must the value of the key afterwards.
+// Sends the same generated commands, valid and invalid, to redis-server and to our commands. The
+// RESP2 replies must be equal byte for byte, and so must the value of the key afterwards.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -21,7 +21,7 @@ before(async () => {
 after(() => redis?.stop());
 
 for (const seed of seedsFrom(1, 3)) {
-  test(`${COMMANDS_PER_SEED} drawn commands as in redis-server, seed ${seed}`, NEEDS, async () => {
+  test(`${COMMANDS_PER_SEED} random commands match redis-server, seed ${seed}`, NEEDS, async () => {
     await redis.ask([Buffer.from('FLUSHALL')]);
     const store = new NodeStore();
     const client = new TestConnection(store);

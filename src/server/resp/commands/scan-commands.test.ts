@@ -13,7 +13,7 @@ async function filled(count: number, store: Store = new NodeStore()): Promise<Te
   return client;
 }
 
-/** All keys of a scan with these options, and the number of its pages. */
+/** Runs a full scan with these options and returns its keys and its number of pages. */
 async function scanned(client: TestConnection, options: string) {
   const keys: string[] = [];
   let cursor = '0';
@@ -28,7 +28,7 @@ async function scanned(client: TestConnection, options: string) {
 }
 
 describe('SCAN', () => {
-  it('shows every key once, however it is paged', async () => {
+  it('returns every key once, for any page size', async () => {
     const client = await filled(137);
     const all = Array.from({ length: 137 }, (_, n) => `key:${n}`).sort();
     for (const count of [1, 7, 10, 136, 137, 138, 1e15]) {
@@ -37,14 +37,14 @@ describe('SCAN', () => {
     assert.equal((await scanned(client, '')).pages, 14);
   });
 
-  it('shows what fits MATCH and TYPE', async () => {
+  it('returns only the keys that match MATCH and TYPE', async () => {
     const client = await filled(20);
     const tens = Array.from({ length: 10 }, (_, n) => `key:${n + 10}`);
     assert.deepEqual((await scanned(client, 'MATCH key:1? TYPE string')).keys, tens);
     assert.deepEqual(await scanned(client, 'TYPE hash'), { keys: [], pages: 1 });
   });
 
-  it('looks into one slot only for a pattern with a hash tag', async () => {
+  it('scans only one slot for a pattern with a hash tag', async () => {
     const client = await filled(200);
     for (const n of [1, 2, 3]) await client.run(`SET {tag}:${n} ${n}`);
     const { keys, pages } = await scanned(client, 'MATCH {tag}:* COUNT 5');
@@ -56,7 +56,7 @@ describe('SCAN', () => {
 });
 
 describe('KEYS, DBSIZE, FLUSHDB, FLUSHALL', () => {
-  it('see all pages', async () => {
+  it('cover all pages', async () => {
     const client = await filled(2100);
     assert.equal(((await client.run('KEYS *')) as unknown[]).length, 2100);
     assert.deepEqual(shown(await client.run('KEYS key:2099')), ['key:2099']);
@@ -65,7 +65,7 @@ describe('KEYS, DBSIZE, FLUSHDB, FLUSHALL', () => {
     assert.equal(await client.run('DBSIZE'), 0);
   });
 
-  it('FLUSHDB empties its keyspace, FLUSHALL every one', async () => {
+  it('FLUSHDB empties its keyspace, and FLUSHALL all keyspaces', async () => {
     const client = await filled(3);
     for (const line of ['SELECT 1', 'SET a 1', 'FLUSHDB', 'SET b 1', 'SELECT 0']) {
       await client.run(line);
@@ -77,14 +77,14 @@ describe('KEYS, DBSIZE, FLUSHDB, FLUSHALL', () => {
     assert.equal(await client.run('DBSIZE'), 0);
   });
 
-  it('FLUSHDB deletes key by key while a node is away', async () => {
+  it('FLUSHDB deletes key by key while a node is down', async () => {
     const client = await filled(3);
     (client.store as NodeStore).isWhole = false;
     assert.equal(shown(await client.run('FLUSHDB')), '+OK');
     assert.equal(await client.run('DBSIZE'), 0);
   });
 
-  it('a flush that cannot go on says how far it came', async () => {
+  it('a flush that cannot continue reports its progress', async () => {
     const client = await filled(3);
     const store = client.store as NodeStore;
     store.isWhole = false;
@@ -95,8 +95,8 @@ describe('KEYS, DBSIZE, FLUSHDB, FLUSHALL', () => {
   });
 });
 
-describe("where the redirect is 'moved'", () => {
-  it('the nodes together show and count each key once', async () => {
+describe("with redirect 'moved'", () => {
+  it('the nodes together list and count each key once', async () => {
     const store = new TestStore();
     const client = await filled(200, store);
     await client.run('SET {tag}:1 1');
@@ -120,7 +120,7 @@ describe("where the redirect is 'moved'", () => {
 });
 
 describe('the cursor', () => {
-  it('leads back to its place, and fits 64 bits', () => {
+  it('decodes to its position and fits into 64 bits', () => {
     const slot = fc.integer({ min: 0, max: 16_383 });
     const hash = fc.integer({ min: 0, max: 2 ** 32 - 1 });
     fc.assert(
@@ -138,7 +138,7 @@ describe('the cursor', () => {
     assert.deepEqual(positionOf(Buffer.from('0')), { slot: 0, hash: 0 });
   });
 
-  it('is refused when it is no integer of 64 bits', () => {
+  it('is rejected unless it is a 64-bit integer', () => {
     for (const text of ['a', '-', ' 1', '1.5', '0x10', '9'.repeat(21), '0'.repeat(1000)]) {
       assert.equal(positionOf(Buffer.from(text)), undefined, text);
     }

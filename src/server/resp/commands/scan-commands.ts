@@ -1,10 +1,10 @@
-// SCAN, KEYS, RANDOMKEY, DBSIZE, FLUSHDB, FLUSHALL and SWAPDB: commands about all keys of a
-// keyspace, on whichever nodes they live.
+// SCAN, KEYS, RANDOMKEY, DBSIZE, FLUSHDB, FLUSHALL and SWAPDB: commands on all keys of a keyspace,
+// on whichever nodes they are stored.
 //
-// A plain client asks one node and expects the keys of the whole cluster. A Redis Cluster client
-// asks every node and adds up the answers. The two cannot be told apart by their connections, so
-// the setting `redirect` decides: with `redirect = "moved"` SCAN, KEYS and DBSIZE cover only the
-// slots of this node, as in Redis Cluster.
+// A non-cluster client queries one node and expects the keys of the whole cluster. A Redis Cluster
+// client queries every node and adds up the replies. The two cannot be told apart by their
+// connections, so the setting `redirect` decides: with `redirect = "moved"` SCAN, KEYS and DBSIZE
+// cover only the slots of this node, as in Redis Cluster.
 
 import { randomInt } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -25,21 +25,22 @@ const SWAPDB_REFUSED = error('ERR SWAPDB is not allowed in cluster mode (nothing
 const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';
 
-/** The default of Redis. */
+/** Default page size, the same as in Redis. */
 const COUNT_DEFAULT = 10;
-/** Listing 10,000 keys takes some milliseconds of this node; a larger COUNT gets as many. */
+/** Maximum page size; a larger COUNT is capped. Listing 10,000 keys takes a few milliseconds. */
 export const COUNT_MAX = 10_000;
-/** Keys per page in commands whose client does not see the pages. */
+/** Page size for commands that page internally. */
 const PAGE_KEYS = 1000;
 /**
- * KEYS collects all matching keys before it answers, because the reply begins with their number.
+ * Maximum total size of the keys for KEYS, which buffers them all because its reply starts with
+ * their count.
  */
 const KEYS_BYTES_MAX = 64 * 1024 * 1024;
 const TOO_MANY_KEYS = error(
   `ERR the keys have more than ${KEYS_BYTES_MAX} bytes; list them with SCAN [VALUE_TOO_LARGE]`,
 );
 
-/** Keys per part of the reply to KEYS. */
+/** Number of keys per part of the reply to KEYS. */
 const PIECE_KEYS = 10_000;
 
 export const SCAN_COMMANDS = [
@@ -60,7 +61,7 @@ export const SCAN_COMMANDS = [
         const options = scanOptions(call.args.slice(2));
         if ('refused' in options) return options.refused;
         const { count, pattern, type } = options;
-        // Every value is a string, so a scan for another type is finished before it begins.
+        // Every value is a string, so a scan for any other type is empty.
         if (from === 'end' || (type !== undefined && type !== 'string')) return ['0', []];
         const select = keySelector(call, pattern);
         const only = pattern && onlySlotOf(pattern);
@@ -237,13 +238,13 @@ async function randomKey(call: Call): Promise<Reply> {
   return null;
 }
 
-/** The slot ranges for which CLUSTER SLOTS names this node, in ascending order. */
+/** Returns the slot ranges for which CLUSTER SLOTS names this node, in ascending order. */
 function ownRanges(store: Store): OwnedRange[] {
   const { owners, self } = store.cluster.status();
   return owners.filter(({ owner }) => owner === self);
 }
 
-/** The first position within `ranges` that is not before `from`. */
+/** Returns the first position within `ranges` that is not before `from`. */
 function nextIn(ranges: readonly OwnedRange[], from: KeyPosition): KeyPosition | undefined {
   const range = ranges.find(({ to }) => to >= from.slot);
   if (range === undefined || range.from <= from.slot) return range && from;
@@ -265,8 +266,8 @@ export function keySelector(
 }
 
 /**
- * The only slot that can hold keys of a pattern with a hash tag, such as `{user1}:*`; undefined if
- * the keys may be in any slot.
+ * Returns the only slot that can hold keys matching a pattern with a hash tag, such as `{user1}:*`,
+ * or undefined if the keys may be in any slot.
  */
 export function onlySlotOf(pattern: Buffer): Slot | undefined {
   const prefix = literalPrefix(pattern);
@@ -279,7 +280,7 @@ export function onlySlotOf(pattern: Buffer): Slot | undefined {
 const HASHES = 2 ** 32;
 const START: KeyPosition = { slot: 0 as Slot, hash: 0 };
 const UINT64_MAX = 2n ** 64n - 1n;
-/** A longer text is refused, even if most of its digits are leading zeros. */
+/** Maximum length of a cursor. A longer text is rejected, even if it is mostly leading zeros. */
 const CURSOR_BYTES_MAX = 64;
 
 /**
@@ -293,9 +294,9 @@ export function cursorOf(position: KeyPosition | undefined): string {
 }
 
 /**
- * The position that a cursor stands for: `end` if it lies after the last key, undefined if it is
- * not a cursor. Like Redis we accept every 64-bit integer, signed ones too (-1 is the largest); a
- * cursor that we never issued lies after the last key.
+ * Decodes a cursor into a position. Returns `end` if it lies after the last key, and undefined if
+ * it is not a cursor. Like Redis we accept every 64-bit integer, including signed ones (-1 is the
+ * largest); a cursor that we never issued lies after the last key.
  */
 export function positionOf(cursor: Buffer): KeyPosition | 'end' | undefined {
   if (cursor.length === 0) return START;
@@ -310,9 +311,9 @@ export function positionOf(cursor: Buffer): KeyPosition | 'end' | undefined {
 }
 
 /**
- * If all nodes are reachable, the keyspace is dropped as a whole. Otherwise every key that is found
- * gets a tombstone, and a key that is written meanwhile may remain. ASYNC and SYNC do the same: the
- * reply is sent when the work is done.
+ * Flushes keyspaces. If all nodes are reachable, a keyspace is dropped as a whole. Otherwise every
+ * key that is found gets a tombstone, and a key that is written meanwhile may remain. ASYNC and
+ * SYNC behave the same: the reply is sent when the work is done.
  */
 async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply> {
   const { server, session, store } = call;
@@ -350,9 +351,9 @@ function flushSyntax({ args }: Call): Reply | undefined {
 }
 
 /**
- * The reply to a flush that stopped halfway. Retrying is always safe, because deleting a key twice
- * does no harm. `unknown` counts the deletes whose outcome is indeterminate. Keyspaces that were
- * dropped as a whole are not counted.
+ * Returns the reply for a flush that stopped partway. Retrying is always safe, because deleting a
+ * key twice does no harm. `unknown` counts the deletes whose outcome is indeterminate. Keyspaces
+ * that were dropped as a whole are not counted.
  */
 function flushStopped(
   { deleted, unknown }: { readonly deleted: number; readonly unknown: number },

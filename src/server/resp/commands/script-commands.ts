@@ -1,4 +1,4 @@
-// EVAL, its kin, and SCRIPT. scripts/ runs them.
+// EVAL, its variants, and SCRIPT. The code in scripts/ executes them.
 
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
@@ -49,7 +49,7 @@ export const MAY_WRITE =
 export const MAY_READ =
   'The script may return the value of any of these keys, so each counts as read';
 
-/** `find`: how scripts find the commands that they call. */
+/** Returns the script commands. Scripts use `find` to look up the commands that they call. */
 export function scriptCommands(find: FindCommand): CommandEntry[] {
   const complexity = 'That of the script and the commands that it calls';
   const runs = (isReadOnly: boolean, given: Kind['given']): Handler => {
@@ -194,7 +194,7 @@ const SUBCOMMANDS: readonly Row[] = [
 
 type Added = Script | { readonly refused: Reply };
 
-/** Keeps a copy of the script if it can run. */
+/** Caches a copy of the script if it compiles. */
 function addScript(scripts: Scripts, text: Buffer, isLoaded: boolean): Added {
   const script = scriptOf(Buffer.from(text), isLoaded);
   if (typeof script === 'string') return { refused: error(`ERR ${script}`) };
@@ -234,7 +234,7 @@ async function evaluate(call: Call, find: FindCommand, kind: Kind): Promise<Repl
   return runGiven(call, find, { script, count: Number(count), isReadOnly: kind.isReadOnly });
 }
 
-/** Runs a script, or a function, with the `count` keys and the arguments of the call. */
+/** Runs a script or a function with the call's `count` keys and its arguments. */
 export async function runGiven(
   call: Call,
   find: FindCommand,
@@ -257,7 +257,7 @@ export async function runGiven(
   const job = { script, keys: named, args, isReadOnly, isOutOfMemory };
   const reply = await inOnePiece(call, find, job);
   if (reply !== CROSS_SLOT || script.functionName !== undefined) return reply;
-  // Other keys would not help a script that needs what Kvorum lacks.
+  // If the script uses an unsupported command, report that: other keys would not help.
   const missing = missingInScript(script.text.toString('latin1'));
   return missing === undefined ? reply : unknownCommand(missing);
 }
@@ -283,7 +283,7 @@ async function inOnePiece(call: Call, find: FindCommand, job: ScriptJob): Promis
   }
 }
 
-/** Between MULTI and EXEC the script is a part of the transaction. */
+/** Runs a script between MULTI and EXEC, as part of the transaction. */
 async function inTransaction(
   call: Call & { readonly store: StagedStore },
   find: FindCommand,

@@ -13,7 +13,7 @@ const textOf = (reply: unknown) => (reply as { text: string }).text;
 describe('INFO', () => {
   const titles = (text: string) => [...text.matchAll(/^# (\w+)/gm)].map(([, title]) => title);
 
-  it('has every section, by whatever name all of them go', async () => {
+  it('returns the default or all sections under each of their aliases', async () => {
     const client = newClient();
     const first = 'Server Clients Memory Persistence Stats Replication CPU Modules';
     const last = 'Cluster Keyspace Kvorum';
@@ -30,13 +30,13 @@ describe('INFO', () => {
     }
   });
 
-  it('has the sections that are named, and none for an unknown name', async () => {
+  it('returns the named sections, and none for an unknown name', async () => {
     const client = newClient();
     assert.deepEqual(titles(textOf(await client.run('INFO server KVORUM'))), ['Server', 'Kvorum']);
     assert.equal(textOf(await client.run('INFO nosuch')), '');
   });
 
-  it('says what clients look for, in lines of name:value', async () => {
+  it('reports the fields that clients read, as name:value lines', async () => {
     const client = newClient();
     await client.run('SET bar 1');
     const text = textOf(await client.run('INFO'));
@@ -73,14 +73,14 @@ describe('INFO', () => {
     assert.match(text, /\r\nloading:1\r\nloading_eta_seconds:1\r\n/);
   });
 
-  it('tells the version of package.json', () => {
+  it('reports the version of package.json', () => {
     const packageJson = readFileSync(new URL('../../../../package.json', import.meta.url), 'utf8');
     assert.equal((JSON.parse(packageJson) as { version: string }).version, KVORUM_VERSION);
   });
 });
 
 describe('WAIT', () => {
-  /** A client whose last write is held by one node until `settle` adds the others. */
+  /** Returns a client whose last write is on one node until `settle` adds the other nodes. */
   async function afterWrite() {
     const client = newClient();
     await client.run('SET a 1');
@@ -97,12 +97,12 @@ describe('WAIT', () => {
     return { client, settle };
   }
 
-  it('answers at once when enough nodes hold the write', async () => {
+  it('replies immediately if enough nodes have the write', async () => {
     const { client } = await afterWrite();
     assert.equal(await client.run('WAIT 0 0'), 0);
   });
 
-  it('waits for those that are still to answer', async () => {
+  it('waits for replicas that have not acknowledged yet', async () => {
     const { client, settle } = await afterWrite();
     const waiting = client.run('WAIT 2 0');
     settle();
@@ -143,7 +143,7 @@ describe('HELLO, RESET, CLIENT', () => {
     }
   });
 
-  it('RESET goes back to the beginning, and QUIT closes', async () => {
+  it('RESET restores the initial state, and QUIT closes', async () => {
     const client = newClient();
     for (const line of ['HELLO 3 SETNAME me', 'SELECT 1', 'CLIENT NO-EVICT ON', 'READONLY']) {
       await client.run(line);
@@ -159,13 +159,13 @@ describe('HELLO, RESET, CLIENT', () => {
     assert.equal(client.session.isQuitting, true);
   });
 
-  it('CLIENT LIST shows what clients said of themselves, in one line of words', async () => {
+  it('CLIENT LIST shows the name and library of a client on one line', async () => {
     const client = newClient();
     const lines = ['CLIENT SETNAME me', 'CLIENT SETINFO LIB-NAME ioredis', 'SELECT 1'];
     for (const line of [...lines, 'CLIENT SETINFO lib-ver 6.0.0', 'CLIENT NO-TOUCH ON']) {
       await client.run(line);
     }
-    // The age follows the monotonic clock alone.
+    // The age depends only on the monotonic clock.
     const monotonicMs = () => client.session.connectedAtMs + 7_500;
     client.server.clock = { ...client.server.clock, monotonicMs };
     for (const line of [
@@ -195,7 +195,7 @@ describe('HELLO, RESET, CLIENT', () => {
     assert.equal(shown(await client.run('CLIENT REPLY ON')), '+OK');
   });
 
-  it('every container has its HELP', async () => {
+  it('every container command has HELP', async () => {
     const client = newClient();
     for (const container of ['CLIENT', 'COMMAND', 'CONFIG', 'CLUSTER']) {
       const lines = shown(await client.run(`${container} HELP`)) as string[];

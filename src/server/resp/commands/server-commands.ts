@@ -1,4 +1,4 @@
-// INFO and TIME describe this server; WAIT tells how many nodes hold the last write.
+// INFO and TIME describe this server; WAIT reports how many nodes have the last write.
 
 import { arch, platform, totalmem } from 'node:os';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
@@ -46,7 +46,7 @@ export const SERVER_COMMANDS = [
       tips: 'nondeterministic_output',
       summary: 'Answers the time of this node: Unix seconds and microseconds.',
       since: '2.6.0',
-      /** Unix time as seconds and microseconds. The clock of the node counts milliseconds. */
+      /** The node's clock has only millisecond resolution. */
       run({ server }) {
         const nowMs = server.clock.wallMs();
         return [String(Math.floor(nowMs / 1000)), String((nowMs % 1000) * 1000)];
@@ -64,9 +64,9 @@ export const SERVER_COMMANDS = [
       summary: 'Waits until so many further nodes hold the last write of this connection.',
       since: '3.0.0',
       /**
-       * Answers how many nodes, besides the coordinator, hold the last write of this connection on
-       * disk. It waits until `numreplicas` nodes do, every primary has answered, or the timeout is
-       * over. A timeout of 0 means none, but the write itself has a deadline.
+       * Returns how many nodes, besides the coordinator, have this connection's last write on disk.
+       * It waits until `numreplicas` nodes do, every primary has responded, or the timeout expires.
+       * A timeout of 0 means no timeout, but the write itself has a deadline.
        */
       async run({ args, session, store, server }) {
         const replicas = integer64(args[1]);
@@ -93,13 +93,13 @@ export const SERVER_COMMANDS = [
   ]),
 ];
 
-/** Node.js timers take at most 2^31 − 1 milliseconds. */
+/** Caps a delay, because Node.js timers accept at most 2^31 − 1 milliseconds. */
 function bounded(ms: bigint): number {
   return Math.min(Number(ms), 2 ** 31 - 1);
 }
 
 /**
- * The text of INFO: the sections and field names of Redis, and a section of our own, `# Kvorum`.
+ * Returns the text of INFO: the sections and field names of Redis, plus our own section `# Kvorum`.
  * Fields that tools expect but that mean nothing here (RDB, forks) are zero, as in a Redis that
  * does not use the feature. Tools split the text at `# Section`, at CR LF, and at the first colon
  * of a line.
@@ -129,7 +129,7 @@ type Fields = readonly (readonly [name: string, value: string | number])[];
 interface Section {
   readonly title: string;
   readonly fields: (call: Call, status: ClusterStatus, figures: KeyFigures) => Fields;
-  /** Shown only if it is requested by its name or by `all`. */
+  /** If set, the section is shown only when requested by its name or by `all`. */
   readonly isExtra?: true;
 }
 
@@ -179,8 +179,9 @@ function clientFields({ server }: Call): Fields {
 }
 
 /**
- * The resident memory of the process. Heap figures would miss the memtables and the worker threads.
- * With a limit, `used_memory` is what counts towards it, because tools compare the two.
+ * Reports the resident memory of the process, because heap statistics would miss the memtables and
+ * worker threads. With a size limit, `used_memory` is what counts towards the limit, because tools
+ * compare the two.
  */
 function memoryFields({ store }: Call): Fields {
   const [{ bytes, policy, usedBytes }] = store.limits.statuses();
@@ -204,9 +205,7 @@ function memoryFields({ store }: Call): Fields {
   ];
 }
 
-/**
- * ioredis sends no command until it reads `loading:0`, and asks again after `loading_eta_seconds`.
- */
+/** ioredis sends no command until it reads `loading:0`, and polls after `loading_eta_seconds`. */
 function persistenceFields({ server }: Call): Fields {
   const loading: Fields = [
     ['loading', 1],
@@ -276,7 +275,7 @@ function cpuFields(): Fields {
   ];
 }
 
-/** Only a sample of the plain reads and writes is timed; the total time is extrapolated from it. */
+/** Only a sample of fast-path reads and writes is timed; the total time is extrapolated from it. */
 function commandFields({ server: { counters } }: Call): Fields {
   const used = [...counters.byCommand].filter(([, { calls, rejected }]) => calls + rejected > 0);
   return used.map(([name, { calls, rejected, failed, timed, timedMs }]) => {
@@ -297,7 +296,7 @@ function latencyFields({ server: { counters } }: Call): Fields {
   });
 }
 
-/** The upper bound of the bucket that holds the percentile: a power of two. */
+/** Returns the upper bound of the bucket that holds the percentile, which is a power of two. */
 function percentileUs({ histogram, timed }: CallCounts, percent: number): number {
   let sum = 0;
   const power = histogram.findIndex((count = 0) => {
@@ -313,7 +312,8 @@ function errorFields({ server: { counters } }: Call): Fields {
 
 /**
  * Counts only keys of the slots for which this node is the first replica, because tools add up the
- * figures of all nodes. No other node is asked: many clients send INFO whenever they connect.
+ * counts of all nodes. No other node is contacted, because many clients send INFO whenever they
+ * connect.
  */
 function keyspaceFields(_: Call, __: ClusterStatus, { keyspaces }: KeyFigures): Fields {
   const used = keyspaces.filter(({ keys }) => keys > 0);
@@ -346,7 +346,7 @@ function sumOf(counts: Readonly<Record<string, number>> = {}): number {
   return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }
 
-/** In the format of Redis: `1.05M`. */
+/** Formats a size as Redis does: `1.05M`. */
 function humanBytes(bytes: number): string {
   let rest = bytes;
   for (const unit of ['B', 'K', 'M', 'G']) {

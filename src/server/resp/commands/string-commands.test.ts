@@ -38,7 +38,7 @@ describe('GET, SET, MGET, MSET', () => {
     ['TYPE b', '+string'],
     ['TYPE a', '+none'],
   ];
-  it('answer a client in turn', async () => {
+  it('reply correctly to a sequence of commands', async () => {
     const client = new TestConnection(new NodeStore());
     for (const [line, reply] of transcript) {
       assert.deepEqual(shown(await client.run(line)), reply, line);
@@ -53,13 +53,13 @@ describe('GET, SET, MGET, MSET', () => {
   });
 });
 
-describe('a write that too few nodes took', () => {
+describe('a write that reached too few nodes', () => {
   const ordered = [
     ['not-applied', /^-NOREPLICAS Not enough good replicas to write\. \(W=2, 1 reachable;/],
     ['indeterminate', /^-ERR indeterminate: .*\(W=2, 1 confirmed in time\) \[INDETERMINATE\]$/],
   ] as const;
   for (const [kind, text] of ordered) {
-    it(`says ${kind} in a word that clients understand`, async () => {
+    it(`reports ${kind} with an error prefix that clients understand`, async () => {
       const store = new NodeStore();
       const client = new TestConnection(store);
       for (const line of ['SET a 1', 'SET a 1 NX', 'DEL a', 'MSET a 1']) {
@@ -69,7 +69,7 @@ describe('a write that too few nodes took', () => {
     });
   }
 
-  it('says what is wrong with the disk, when that is why', async () => {
+  it('reports the disk problem if that is the cause', async () => {
     const store = new NodeStore();
     const why = { code: 'DISK_FULL', message: '1.9 GB are free' } as const;
     store.nextWrites = [{ kind: 'not-applied', needed: 1, got: 0, why }];
@@ -78,7 +78,7 @@ describe('a write that too few nodes took', () => {
     assert.equal(String(reply), `-${text}`);
   });
 
-  it('never says that nothing was written when a part of MSET was', async () => {
+  it('never claims that nothing was written if part of an MSET was', async () => {
     const store = new NodeStore();
     store.nextWrites = [{ kind: 'not-applied', needed: 2, got: 1 }];
     const reply = shown(await new TestConnection(store).run('MSET a 1 b 2'));
@@ -86,7 +86,7 @@ describe('a write that too few nodes took', () => {
   });
 });
 
-it('a read without enough answers is CLUSTERDOWN, for every key of MGET', async () => {
+it('a read without a quorum is CLUSTERDOWN, for every key of MGET', async () => {
   const store = new NodeStore();
   store.nextRead = { kind: 'no-answer', needed: 2, got: 1 };
   for (const line of ['GET a', 'MGET a b', 'EXISTS a', 'TYPE a']) {

@@ -1,9 +1,8 @@
 // GET, SET, MGET, MSET and STRLEN.
 //
-// A Redis reply has room for one value only. If a key has several siblings, these commands answer
-// with the newest one. In a keyspace with a merge function they answer with the merged value, or
-// with an error if the merge failed: the owner of such a keyspace relies on every sibling being
-// counted.
+// A Redis reply has room for one value only. If a key has several siblings, these commands return
+// the newest. In a keyspace with a merge function they return the merged value, or an error if the
+// merge failed, because the owner of such a keyspace relies on every sibling being counted.
 
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../../node/store.ts';
@@ -100,7 +99,9 @@ export const STRING_COMMANDS = commandGroup('string', [
     summary: 'Gives several keys their values, each on its own: not one transaction.',
     since: '1.0.1',
     complexity: 'O(N) for N keys',
-    /** Not atomic: each key is written by itself, because the keys may live on different nodes. */
+    /**
+     * MSET is not atomic: each key is written separately, because keys may be on different nodes.
+     */
     run(call) {
       const { args } = call;
       if (args.length % 2 === 0) return error("ERR wrong number of arguments for 'mset' command");
@@ -153,13 +154,13 @@ function setAllIfAbsent(call: Call): Reply | Promise<Reply> {
   return new KeyAccess(call).writeThen(key, change, writtenCount);
 }
 
-/** 1 if the write was made, 0 if its condition did not hold. */
+/** Returns 1 if the write was applied, or 0 if its condition did not hold. */
 export function writtenCount(outcome: WriteOutcome): Reply {
   if (isUnwritten(outcome)) return unwritten(outcome);
   return outcome.kind === 'ok' ? 1 : 0;
 }
 
-/** The reply to GET. */
+/** Builds the reply to GET. */
 export function valueReply(outcome: GetOutcome): Reply {
   const refusal = readRefusal(outcome);
   if (refusal !== undefined) return refusal;
@@ -172,7 +173,7 @@ function lengthReply(outcome: GetOutcome): Reply {
   return outcome.kind === 'found' ? (outcome.values[0]?.value.length ?? 0) : 0;
 }
 
-/** The reply to SET. Null if the condition (NX or XX) did not hold. */
+/** Builds the reply to SET, which is null if the condition (NX or XX) did not hold. */
 export function writtenReply(outcome: WriteOutcome): Reply {
   if (isUnwritten(outcome)) return unwritten(outcome);
   return outcome.kind === 'ok' ? OK : null;
@@ -191,7 +192,7 @@ export type SetOptions =
       readonly kind: 'options';
       readonly expiresAt: PutExpiry;
       readonly condition: 'absent' | 'present' | undefined;
-      /** The value that must be there (IFEQ). */
+      /** The value that the key must currently have (IFEQ). */
       readonly expected: Buffer | undefined;
       readonly returnPrevious: boolean;
     }
@@ -206,8 +207,9 @@ export const UNITS: ReadonlyMap<string, ExpiryUnit> = new Map([
 const SYNTAX: SetOptions = { kind: 'refused', reply: SYNTAX_ERROR };
 
 /**
- * The options after `SET key value`; `args` is the whole command. As in Redis 7.0 an option may be
- * repeated and the last one counts, but two different expiries are a syntax error.
+ * Parses the options after `SET key value`; `args` is the whole command. As in Redis 7.0, an option
+ * may be repeated and the last occurrence counts, but two different expiry options are a syntax
+ * error.
  */
 export function setOptions(args: readonly Buffer[], nowMs: number): SetOptions {
   let condition: 'absent' | 'present' | undefined;
@@ -236,8 +238,8 @@ export function setOptions(args: readonly Buffer[], nowMs: number): SetOptions {
 }
 
 /**
- * SET and its like refuse a time of 0 or less. A moment in the past is accepted: the value has then
- * expired. `command` is the name for the error text.
+ * Parses the expiry of SET and similar commands, which reject a time of 0 or less. A moment in the
+ * past is accepted: the value has then expired. `command` is the name for the error text.
  */
 export function setExpiry(
   time: Buffer,

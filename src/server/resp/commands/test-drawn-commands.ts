@@ -1,4 +1,4 @@
-// Draws commands on strings, with arguments that are often just right or just wrong.
+// Generates random string commands, with arguments that are often barely valid or barely invalid.
 
 type Draw = <Item>(items: readonly Item[]) => Item;
 
@@ -38,7 +38,7 @@ const SET_OPTIONS = [
 const EXTRA = [[], [], [], [], [], [], [], [], [], ['extra']];
 const UNKNOWN = ['GETT', 'INCRBYY', 'get set', ''];
 
-/** The same seed gives the same command. All its keys begin with `prefix`. */
+/** Generates a command deterministically from `seed`. All its keys begin with `prefix`. */
 export function drawCommand(seed: number, prefix = ''): readonly string[] {
   let state = seed | 1;
   const draw: Draw = (items) => {

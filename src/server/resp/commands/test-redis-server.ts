@@ -30,7 +30,9 @@ export class TestRedisServer {
     });
   }
 
-  /** `directory` is where SAVE writes dump.rdb; `flags` are more options of redis-server. */
+  /**
+   * Starts a server. SAVE writes dump.rdb to `directory`; `flags` are extra redis-server options.
+   */
   static async start(
     directory = tmpdir(),
     flags: readonly string[] = [],
@@ -42,7 +44,7 @@ export class TestRedisServer {
     return new TestRedisServer(child, await connected(port, Date.now() + START_MS_MAX), port);
   }
 
-  /** The bytes of exactly one reply to a command. */
+  /** Sends a command and returns the bytes of exactly one reply. */
   async ask(words: readonly Buffer[]): Promise<Buffer> {
     this.#socket.write(commandBytes(words));
     while (true) {
@@ -66,7 +68,7 @@ export class TestRedisServer {
   }
 }
 
-/** The end of the RESP2 reply at `from`; undefined if the reply is incomplete. */
+/** Returns the end offset of the RESP2 reply at `from`, or undefined if the reply is incomplete. */
 export function replyEnd(bytes: Buffer, from: number): number | undefined {
   const lineEnd = bytes.indexOf('\r\n', from);
   if (lineEnd < 0) return undefined;

@@ -1,5 +1,5 @@
-// MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC run-command.ts queues every other
-// command. transactions/ carries them out.
+// MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, run-command.ts queues every
+// other command. The code in transactions/ executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { keyspaceNumbered, sureLevel } from '../../../node/store.ts';
@@ -110,7 +110,8 @@ async function watch({ args, server, session, store }: Call): Promise<Reply> {
     if (session.watched.has(name)) continue;
     const read = await store.get({ keyspace, key, r });
     if (read.kind === 'no-answer') return noAnswer(read);
-    // A closed connection has released its keys, and a concurrent WATCH may have added this one.
+    // Check again after the read: the connection may have closed and released its keys, or a
+    // concurrent WATCH may have added this key.
     if (session.isOver) return null;
     if (session.watched.has(name)) continue;
     if (session.watched.size >= WATCHED_MAX) return TOO_MANY_WATCHED;

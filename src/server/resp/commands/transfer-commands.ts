@@ -1,9 +1,9 @@
-// Values that go from key to key, or from server to server: RENAME, RENAMENX, COPY, DUMP, RESTORE
-// and RESTORE-ASKING, which a node of a Redis cluster sends for MIGRATE.
+// Commands that transfer values between keys or servers: RENAME, RENAMENX, COPY, DUMP, RESTORE, and
+// RESTORE-ASKING, which a Redis Cluster node sends for MIGRATE.
 //
-// Two keys are two objects, which may be on different nodes. A RENAME first writes the second key
-// and then deletes the first one, so for a moment both exist, and both remain if the delete fails.
-// A write to the first key in between is not lost: it is moved as well.
+// Two keys are two objects, which may be on different nodes. RENAME first writes the target and
+// then deletes the source, so for a moment both exist, and both remain if the delete fails. A write
+// to the source in between is not lost: it is moved as well.
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { Keyspace, LiveValue, VersionVector } from '../../../node/store.ts';
@@ -24,7 +24,7 @@ const WRONG_SEAL = error('ERR DUMP payload version or checksum are wrong');
 const NOT_A_STRING = error('ERR Bad data format (only strings can be restored)');
 const RESTORE_SYNTAX =
   'key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]';
-/** So often the first key may change while it is moved. */
+/** Maximum number of attempts to move a source key that keeps changing. */
 const ATTEMPTS_MAX = 100;
 
 export const TRANSFER_COMMANDS = commandGroup('generic', [
@@ -111,7 +111,9 @@ interface Read extends LiveValue {
   readonly context: VersionVector;
 }
 
-/** Undefined for an absent key. */
+/**
+ * Reads the newest value of a key with its context. Returns undefined if the key does not exist.
+ */
 async function read(
   keys: KeyAccess,
   key: Buffer,
@@ -130,9 +132,9 @@ interface TargetWrite {
 }
 
 /**
- * Answers 1 if the value was moved, and 0 if the other key has one that must stay. The keys may
- * have different leaders, so the target is written first, and the conditional delete of the source
- * decides: if another client changed the source in between, the target is written again.
+ * Returns 1 if the value was moved, or 0 if the target exists and must not be overwritten. The keys
+ * may have different leaders, so the target is written first, and the conditional delete of the
+ * source decides: if another client changed the source in between, the target is written again.
  */
 async function move(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
   const [, from, to] = call.args as readonly [Buffer, Buffer, Buffer];
@@ -164,7 +166,7 @@ async function move(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
   return error('ERR the key changes too often to be moved: both keys exist');
 }
 
-/** Another client has deleted or taken the source first, so the target gets its old state back. */
+/** Restores the target's previous state, after another client deleted or moved the source first. */
 async function undo(keys: KeyAccess, to: Buffer, written: TargetWrite): Promise<Reply> {
   const { context, original } = written;
   const change = original
@@ -211,7 +213,7 @@ async function restore(call: Call): Promise<Reply> {
   const keys = new KeyAccess(call, call.session.keyspace, 'restore');
   const value = restoredValue(ttl, dump, call.server.limits.valueBytesMax);
   if (isError(value)) {
-    // Redis looks for the key first.
+    // Redis checks for the key before it validates the payload.
     const live = options.replaces ? undefined : await read(keys, key);
     return live === undefined ? value : 'value' in live ? BUSY : live.reply;
   }
@@ -243,7 +245,7 @@ function restoredValue(
   return refused(value === 'seal' ? WRONG_SEAL : NOT_A_STRING);
 }
 
-/** How long ago and how often a value was used is checked as by Redis, and then forgotten. */
+/** Parses the options of RESTORE. IDLETIME and FREQ are validated as in Redis, and then ignored. */
 function restoreOptions(
   words: readonly Buffer[],
 ): { readonly replaces: boolean; readonly isAbsolute: boolean } | { readonly refused: Reply } {

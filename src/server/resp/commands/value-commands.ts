@@ -1,5 +1,5 @@
-// The commands that do what SET and GET do, with another reply or with less to type: SETEX, PSETEX,
-// SETNX, GETSET, GETDEL and GETEX.
+// Variants of SET and GET with a different reply or a shorter syntax: SETEX, PSETEX, SETNX, GETSET,
+// GETDEL and GETEX.
 
 import type { Edit } from '../../../node/store.ts';
 import type { Reply } from '../protocol/reply.ts';
@@ -114,7 +114,7 @@ function getAndExpire(call: Call): Reply | Promise<Reply> {
   if (option.unit !== undefined) {
     const expiry = setExpiry(option.time, option.unit, nowMs, 'getex');
     if (expiry.kind === 'refused') {
-      // Redis looks for the key first.
+      // Redis checks for the key before it validates the expiry.
       return keys.readThen(key, (outcome) => {
         return outcome.kind === 'found' ? expiry.reply : valueReply(outcome);
       });
@@ -132,11 +132,14 @@ function getAndExpire(call: Call): Reply | Promise<Reply> {
 
 interface ExpiryOption {
   readonly time: Buffer;
-  /** Undefined: PERSIST. */
+  /** The unit of `time`; undefined for PERSIST. */
   readonly unit: ExpiryUnit | undefined;
 }
 
-/** As for SET, an option may be repeated and the last one counts, but two different ones clash. */
+/**
+ * Parses the expiry option of GETEX. As for SET, an option may be repeated and the last occurrence
+ * counts, but two different options conflict.
+ */
 function expiryOption(args: readonly Buffer[]): ExpiryOption | undefined {
   let name: string | undefined;
   let option: ExpiryOption | undefined;

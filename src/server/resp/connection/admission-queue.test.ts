@@ -4,7 +4,7 @@ import { SimWorld } from '../../../../sim/world/sim-host.ts';
 import { TestGate } from '../test-store.ts';
 import { AdmissionQueue, type Waiter } from './admission-queue.ts';
 
-/** A gate that admits a number of requests; each waiter that resumes uses one. */
+/** Sets up a gate with a number of permits; each waiter that resumes uses one permit. */
 function scene() {
   const world = new SimWorld(1);
   const { clock } = world.node('n1').boot();
@@ -39,7 +39,7 @@ function scene() {
   return { world, gate, queue, join, free, wentOn, clock };
 }
 
-test('first come, first served, as far as places reach', async () => {
+test('waiters resume in FIFO order while permits last', async () => {
   const { queue, join, free, wentOn } = scene();
   for (const name of ['a', 'b', 'c']) join(name);
   assert.deepEqual(wentOn, []);
@@ -51,7 +51,7 @@ test('first come, first served, as far as places reach', async () => {
   assert.equal(queue.size, 0);
 });
 
-test('a write passes a read for which all places are taken', async () => {
+test('a write overtakes a read if all read permits are in use', async () => {
   const { gate, join, free, wentOn } = scene();
   join('read', 'read');
   join('write');
@@ -60,7 +60,7 @@ test('a write passes a read for which all places are taken', async () => {
   assert.deepEqual(wentOn, ['write']);
 });
 
-test('who left is not called', async () => {
+test('a waiter that has left is not resumed', async () => {
   const { queue, join, free, wentOn } = scene();
   const first = join('a');
   join('b');
@@ -69,7 +69,7 @@ test('who left is not called', async () => {
   assert.deepEqual(wentOn, ['b']);
 });
 
-test('who has waited for too long goes on without a place', async () => {
+test('an overdue waiter resumes without a permit', async () => {
   const { world, join, wentOn, clock } = scene();
   join('old', 'write', clock.monotonicMs() - 150);
   join('new');

@@ -1,5 +1,6 @@
 // Connections whose next command waits for admission, in order of arrival. They resume as soon as
-// the node admits requests again, or when they have waited too long; then the command is refused.
+// the node admits requests again, or when they have waited too long, in which case the command is
+// rejected.
 
 import type { Clock } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
@@ -7,13 +8,13 @@ import type { Store } from '../../../node/store.ts';
 export interface Waiter {
   /** Admission class of the waiting command. */
   readonly admissionClass: 'read' | 'write';
-  /** Whether it has waited too long at this monotonic time. */
+  /** Whether the waiter has waited too long at the given monotonic time. */
   isOverdue(nowMs: number): boolean;
-  /** Tries again; it may join the queue anew at once. */
+  /** Retries the command. The waiter may rejoin the queue immediately. */
   resume(): void;
 }
 
-/** A waiting time may exceed its limit by this much. */
+/** Interval between checks for overdue waiters. A wait may exceed its limit by this much. */
 const SWEEP_MS = 20;
 
 export class AdmissionQueue {
@@ -31,7 +32,7 @@ export class AdmissionQueue {
     return this.#waiting.size;
   }
 
-  /** Call it while the gate is full. */
+  /** Adds a waiter to the queue. Call it only while the gate is full. */
   join(waiter: Waiter): void {
     this.#waiting.add(waiter);
     this.#store.gate.whenFree(this.#onFree);
@@ -42,7 +43,7 @@ export class AdmissionQueue {
     this.#waiting.delete(waiter);
   }
 
-  /** Called for every request that ends; many end in one turn of the event loop. */
+  /** Called for every request that finishes. Many finish in one tick, so the work is deferred. */
   readonly #onFree = (): void => {
     this.#clock.atTurnEnd(this.#serve);
   };

@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { type Claim, CommandOrder, type ScheduledCommand } from './command-order.ts';
 
-/** `r a`: a read of key a; `w a`: a write; `b`: barrier; `f`: free. */
+/** Parses a claim: `r a` reads key a, `w a` writes it, `b` is a barrier, `f` is a free command. */
 function claimOf(text: string): Claim {
   const [kind, ...keys] = text.split(' ');
   if (kind === 'b') return { kind: 'barrier' };
@@ -12,7 +12,7 @@ function claimOf(text: string): Claim {
   return { kind: 'keyed', effect, keys: keys.map((key) => Buffer.from(key)) };
 }
 
-/** Runs commands and their ends; answers a log of what started when. */
+/** Drives the arrival and completion of commands, and records the order in which they start. */
 class Play {
   readonly order = new CommandOrder<number>(0x9e3779b9);
   readonly running: ScheduledCommand<number>[] = [];
@@ -37,7 +37,7 @@ class Play {
   }
 }
 
-/** Commands, what starts at once, and what starts after each end. */
+/** Each row lists the commands, which start immediately, and which start after each completion. */
 const ROWS: readonly (readonly [string, string, ...string[]])[] = [
   ['w a, r a', '0', 'end 0: 1'],
   ['w a, r b, w c', '0 1 2'],
@@ -67,7 +67,7 @@ describe('CommandOrder', () => {
     });
   }
 
-  test('any commands ending in any order: none is lost, conflicting ones never overlap', () => {
+  test('in any completion order, no command is lost and conflicting ones never overlap', () => {
     const key = fc.constantFrom('a', 'b', 'c');
     const keyed = fc.tuple(fc.constantFrom('r', 'w'), key, key).map((words) => words.join(' '));
     const command = fc.oneof({ arbitrary: keyed, weight: 6 }, fc.constantFrom('b', 'f'));

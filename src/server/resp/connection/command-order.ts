@@ -6,12 +6,12 @@
 //   key b:  [GET]                             groups of other keys run at the same time
 //
 // - keyed: starts when its group is the first on each of its keys. Consecutive reads share a group;
-//   each write is one of its own. Two writes of a key under way could change places: the first one
-//   may be written again, or by another node.
-// - barrier (SCAN, SELECT, AUTH): waits until all commands before it have ended; all commands after
-//   it wait until it has ended.
-// - free (PING, CLIENT REPLY): starts after all commands before it have started and before all
-//   commands after it start.
+//   each write has its own. Two in-flight writes to a key could be reordered, because the first
+//   may be retried or written by another node.
+// - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
+//   commands wait until it has finished.
+// - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any
+//   later command starts.
 //
 // A command can also be blocked by something outside this order, namely earlier requests on the
 // fast path. It keeps its position, and does not start before unblock() is called.
@@ -25,17 +25,17 @@ export type Claim =
 
 export type Effect = 'read' | 'write';
 
-/** A command between its arrival and its end. */
+/** A command that has arrived and has not yet finished. */
 export interface ScheduledCommand<Item> {
   readonly item: Item;
   readonly claim: Claim;
   groups: readonly KeyGroup<Item>[];
-  /** Whether arrive() allowed it to start at once. */
+  /** Whether arrive() allowed the command to start immediately. */
   mayStart: boolean;
   isBlocked: boolean;
   /**
-   * Number of its keys on which another group runs first, plus 1 while it is blocked; 0 if it may
-   * start or has started.
+   * Number of the command's keys on which another group runs first, plus 1 while it is blocked. 0
+   * if the command may start or has started.
    */
   waitsFor: number;
 }
@@ -43,7 +43,7 @@ export interface ScheduledCommand<Item> {
 interface KeyGroup<Item> {
   readonly hash: number;
   readonly effect: Effect;
-  /** Invariant: more than 0 while the group is reachable. */
+  /** Number of unfinished commands. Invariant: more than 0 while the group is reachable. */
   unfinished: number;
   /** Commands that wait until this group is the first of its key; undefined once it is. */
   waiting: ScheduledCommand<Item>[] | undefined;
@@ -64,12 +64,12 @@ export class CommandOrder<Item> {
   #waiting = 0;
   #isBarrierRunning = false;
 
-  /** `seed` is a number that clients cannot guess. */
+  /** `seed` seeds the hash table and must not be guessable by clients. */
   constructor(seed: number) {
     this.#lastGroups = new KeyGroups(seed);
   }
 
-  /** Nothing is unfinished, so the next command may start at once. */
+  /** Whether all commands have finished, so that the next command may start immediately. */
   get isIdle(): boolean {
     return this.#unfinished === 0 && this.#held.length === 0;
   }
@@ -102,7 +102,7 @@ export class CommandOrder<Item> {
     return scheduled;
   }
 
-  /** Ends a command that has started; returns those that may start now, in order. */
+  /** Finishes a started command and returns the commands that may start now, in order. */
   finish(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
     let ready: readonly ScheduledCommand<Item>[] = NOTHING;
     this.#unfinished--;
@@ -116,7 +116,7 @@ export class CommandOrder<Item> {
   /** Removes the block of a command; returns the commands that may start now, in order. */
   unblock(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
     scheduled.isBlocked = false;
-    // A held command has not counted its block yet.
+    // A held command has not yet counted its block in `waitsFor`.
     if (scheduled.waitsFor === 0) return this.#admitHeld();
     if (--scheduled.waitsFor > 0) return NOTHING;
     this.#waiting--;
@@ -142,7 +142,7 @@ export class CommandOrder<Item> {
     return claim.kind === 'free' ? this.#waiting === 0 : this.#unfinished === 0;
   }
 
-  /** Puts the command into its groups; true if it may start now. */
+  /** Adds the command to its groups and returns whether it may start now. */
   #admit(scheduled: ScheduledCommand<Item>): boolean {
     this.#unfinished++;
     if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = true;
@@ -160,7 +160,7 @@ export class CommandOrder<Item> {
     return scheduled.waitsFor === 0;
   }
 
-  /** Adds the command to a group of the key; undefined if it is in that group already. */
+  /** Adds the command to a group of the key. Returns undefined if it is already in that group. */
   #join(
     scheduled: ScheduledCommand<Item>,
     hash: number,

@@ -13,7 +13,7 @@ function times(inbox: Inbox): number[] {
   return found;
 }
 
-test('chunks come out as they came in, with their times', () => {
+test('the inbox returns chunks in order, with their arrival times', () => {
   const inbox = new Inbox();
   inbox.push(small, 10);
   inbox.push(small, 20);
@@ -24,7 +24,7 @@ test('chunks come out as they came in, with their times', () => {
   assert.equal(inbox.shift(), undefined);
 });
 
-test('it is full of bytes, not of chunks', () => {
+test('the inbox is limited in bytes, not in chunks', () => {
   const inbox = new Inbox();
   for (let bytes = 0; bytes < INBOX_BYTES_MAX; bytes += small.length) {
     assert.ok(!inbox.isFull);
@@ -35,7 +35,7 @@ test('it is full of bytes, not of chunks', () => {
   assert.ok(!inbox.isFull);
 });
 
-test('what comes after a pause may be as old as the pause, until the socket is empty', () => {
+test('chunks read after a pause date from the pause, until the socket is drained', () => {
   const inbox = new Inbox();
   inbox.pauseReading(100);
   inbox.push(large, 150);

@@ -3,27 +3,28 @@
 //
 //   socket ──pause──▶ inbox ──▶ parser ──▶ pipeline (≤ inFlightMax) ──▶ writer ──▶ socket
 //
-// Plain reads and writes go past the pipeline (plain-commands.ts).
+// Fast-path reads and writes bypass the pipeline (plain-commands.ts).
 //
 // - Backpressure: parsing stops while too many commands are in flight or too many reply bytes are
-//   unsent, so a client that does not read its replies cannot make the node produce more. It goes
-//   on when half of the commands are done or the socket has drained. Reading from the socket stops
-//   while the inbox is full or the client does not read.
+//   unsent, so a client that does not read its replies cannot make the node produce more. Parsing
+//   resumes when half of the commands are done or the socket has drained. Reading from the socket
+//   stops while the inbox is full or the client does not read.
 // - Admission control: parsing also stops while the node cannot admit the next command
-//   (admission-queue.ts). If that takes too long, the command is refused, with everything that
+//   (admission-queue.ts). If that takes too long, the command is rejected, with everything that
 //   arrived in the same chunk.
-// - Fairness: parsing also stops after a few milliseconds of work, until the end of the turn of the
-//   event loop. Otherwise a pipeline of commands that answer at once would keep all others waiting.
+// - Fairness: parsing also stops after a few milliseconds of work, until the end of the event-loop
+//   tick. Otherwise a pipeline of commands that reply immediately would starve other clients.
 // - Memory: all connections share one budget for unfinished and large commands (limits.ts). Beyond
-//   it a command is read without being stored, and refused.
-// - A client that takes no reply bytes for halfCommandMs is disconnected, and so is one that does
-//   not log in within loginMs where that is necessary. Until then it may send only short commands.
+//   the budget, a command is read without being stored, and rejected.
+// - A client that reads no reply bytes for halfCommandMs is disconnected, as is a client that must
+//   log in but does not within loginMs. Before logging in, it may send only short commands.
 //
-// Arguments are views of the received chunks. Node.js allocates each chunk anew, so the views stay
-// valid as long as the command.
+// Arguments are views of the received chunks. Node.js allocates a new buffer for each chunk, so the
+// views stay valid for the lifetime of the command.
 //
-// Replies are sent in one write: at the end of the chunk if all of them were ready at once,
-// otherwise at the end of the turn of the event loop, together with what else was finished in it.
+// Replies are sent in one write: at the end of the chunk if all of them were ready immediately,
+// otherwise at the end of the event-loop tick, together with all other replies finished in that
+// tick.
 
 import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
@@ -50,20 +51,20 @@ export interface ConnectionParts
   readonly receipts: ReceiptEncoder;
   readonly drops: Drops;
   readonly admissionQueue: AdmissionQueue;
-  /** Whether plain reads and writes go to Store.plain. */
+  /** Whether eligible reads and writes use the fast path (Store.plain). */
   readonly takesPlain: boolean;
   /** Shared by all connections: memory for commands that are arriving, or large and in flight. */
   readonly commandMemory: SharedBudget;
   /** Shared by all connections: memory for large replies that are not sent yet. */
   readonly replyMemory: SharedBudget;
-  /** Shared by all connections: memory that pipelines of large values are expected to take. */
+  /** Shared by all connections: memory that pipelines of large values are expected to use. */
   readonly pipelineMemory: SharedBudget;
-  /** Calls flush() of the connection at the end of this turn of the event loop. */
+  /** Calls the connection's flush() at the end of the current event-loop tick. */
   flushLater(connection: Connection): void;
   onClosed(connection: Connection): void;
 }
 
-/** Connections that this node closed, by reason. */
+/** Number of connections that this node closed, by reason. */
 export interface Drops {
   protocolErrors: number;
   halfCommands: number;
@@ -71,21 +72,24 @@ export interface Drops {
   withoutLogin: number;
 }
 
-/** Replies that may wait for earlier ones, for each command that may be in flight. */
+/** Number of replies that may queue behind earlier replies, per command allowed in flight. */
 const ANSWERS_PER_COMMAND = 16;
 /** Replies are sent before the end of the chunk when they reach this size. */
 const SEND_EARLY_BYTES = 64 * 1024;
-/** Smaller commands are not counted once they have arrived completely. */
+/** Commands smaller than this do not count towards the memory budget once fully received. */
 const LARGE_COMMAND_BYTES = 64 * 1024;
-/** A command that arrives faster than this may take as long as its size requires. */
+/** Minimum transfer rate. A command that arrives at least this fast never times out. */
 const SLOWEST_BYTES_PER_MS = 64;
-/** Fewer unsent bytes are not counted for the shared budget. */
+/** Unsent output smaller than this does not count towards the shared budget. */
 const COUNTED_OUTPUT_BYTES = 64 * 1024;
-/** A pipeline that is expected to take less is not counted, and never waits for other pipelines. */
+/** A pipeline expected to use less memory than this is not counted and never waits for others. */
 const LARGE_PIPELINE_BYTES = 128 * 1024;
-/** How often a connection checks whether others have freed memory. */
+/** Interval at which a waiting connection checks whether other connections have freed memory. */
 const BUDGET_POLL_MS = 20;
-/** The rest of a pipeline comes sooner after its beginning. */
+/**
+ * Minimum gap in the input that counts as a pause. The chunks of one pipeline arrive closer
+ * together.
+ */
 const PAUSE_MS = 2;
 const OWED_MS_MAX = 5 * SLICE_MS;
 const NOTHING = Buffer.alloc(0);
@@ -106,39 +110,45 @@ export class Connection implements Waiter {
   /** When the chunk that is being parsed arrived. */
   #receivedMs = 0;
   /**
-   * Commands of this chunk may have waited too long: they are refused wherever the node is
-   * overloaded, and writes after it was stopped.
+   * Whether the commands of this chunk may have waited too long. If so, they are rejected whenever
+   * the node is overloaded, and writes are rejected if the node process was suspended.
    */
   #isRefusing = false;
-  /** The next command is the first after a pause, by which a client may be told of a move. */
+  /**
+   * Whether the next command is the first after a pause, and so may be used to send a MOVED
+   * redirect.
+   */
   #isFirst = false;
   #isQueued = false;
   #isFlushAsked = false;
-  /** Time spent on parsing and starting commands other than plain ones; flush() forgives it. */
+  /**
+   * Time spent parsing and starting commands outside the fast path. Each flush() subtracts a slice.
+   */
   #workedMs = 0;
-  /** No further command is started for now. */
+  /** Whether starting further commands is suspended. */
   #isPaused = false;
   #isReading = true;
   #isBacklogged = false;
-  /** The client has closed its side. */
+  /** Whether the client has closed its side of the connection. */
   #hasClientEnded = false;
-  /** Nothing more is parsed; the connection closes when all earlier commands are answered. */
+  /**
+   * Whether parsing has ended. The connection closes once all earlier commands have their replies.
+   */
   #isEnding = false;
   #isOver = false;
   /**
-   * Number of earlier commands when a sweep first saw the present unfinished one; -1 if there is
-   * none.
+   * The session's command count when a sweep first saw the current unfinished command; -1 if none.
    */
   #unfinishedAfter = -1;
   #unfinishedSinceMs = 0;
   #unfinishedSinceBytes = 0;
   /**
-   * Bytes of the shared budget for the unfinished command, or for the one that waits for admission.
+   * Bytes reserved in the shared budget for the command that is unfinished or awaiting admission.
    */
   #reservedBytes = 0;
   /** Unsent bytes, as counted by the shared budget. */
   #unsentBytes = 0;
-  /** What this connection has added to `pipelineMemory`. */
+  /** Bytes that this connection has added to `pipelineMemory`. */
   #pipelineBytes = 0;
   /** Resumes the reply that waits until the client has read more. */
   #onDrained: (() => void) | undefined;
@@ -186,8 +196,8 @@ export class Connection implements Waiter {
   }
 
   /**
-   * A client that sends nothing more waits for its replies. It cannot overload the node, so it may
-   * wait longer.
+   * Whether the queued command has waited too long. A client that has stopped sending is waiting
+   * for its replies and cannot overload the node, so it may wait longer.
    */
   isOverdue(nowMs: number): boolean {
     const { waitMsMax, silentWaitMsMax } = this.#parts.server.limits;
@@ -204,17 +214,18 @@ export class Connection implements Waiter {
   /** Sends finished replies and continues with waiting commands. */
   flush(): void {
     this.#isFlushAsked = false;
-    // A command that took several slices makes the connection sit out a few turns.
+    // After a command that took several time slices, the connection skips a few ticks.
     this.#workedMs = Math.max(0, Math.min(this.#workedMs, OWED_MS_MAX) - SLICE_MS);
     if (this.#isOver) return;
     const hadPlain = this.#plain.count > 0;
     this.#pipeline.advance();
-    // If a command has waited for these replies, its own may leave with them.
+    // If a command was waiting for these replies, delay sending so that its reply can share the
+    // write.
     if (!hadPlain || this.#plain.count > 0) this.#send();
     this.#pump();
   }
 
-  /** Answers the commands in flight, then closes. Further input is dropped. */
+  /** Finishes the in-flight commands, then closes. Further input is dropped. */
   end(): void {
     this.#isEnding = true;
     this.#askFlush();
@@ -224,7 +235,7 @@ export class Connection implements Waiter {
     this.#socket.destroy();
   }
 
-  /** Sends something that the client has not asked for. Who does not read it is cut off. */
+  /** Sends an unsolicited reply. A client that does not read such replies is disconnected. */
   tell(reply: Reply): void {
     const unreadBytes = this.#pipeline.push(reply) + this.#socket.writableLength;
     if (unreadBytes > this.#parts.server.limits.outputBytesMax) this.destroy();
@@ -250,7 +261,7 @@ export class Connection implements Waiter {
     }
   }
 
-  /** How long a slow link takes for the bytes of the unfinished command that have arrived. */
+  /** Returns the time that the slowest allowed link needs for the received part of the command. */
   #arrivalMs(): number {
     return (this.session.bytesIn - this.#unfinishedSinceBytes) / SLOWEST_BYTES_PER_MS;
   }
@@ -285,7 +296,7 @@ export class Connection implements Waiter {
       this.#pump();
     });
     socket.on('timeout', () => this.#dropSlowReader());
-    // A broken connection needs no handling of its own: 'close' follows.
+    // A socket error needs no further handling, because 'close' follows.
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
       this.#isOver = true;
@@ -320,7 +331,7 @@ export class Connection implements Waiter {
     if (this.#isPaused && this.#mayResume()) this.#isPaused = false;
     if (!this.#isPaused) this.#execute();
     this.#countPipeline(this.#expectedBytes);
-    // Whatever arrives begins the time limit of the socket for a slow reader anew.
+    // Stop reading while backlogged, because any input would restart the slow-reader timeout.
     this.#setReading(!this.#isBacklogged && (!this.#isPaused || !this.#inbox.isFull));
     if (this.#plain.count > 0) return;
     if (this.#pipeline.inFlight > 0) {
@@ -335,7 +346,7 @@ export class Connection implements Waiter {
     const { inFlightMax } = this.#parts.server.limits;
     const pipeline = this.#pipeline;
     const { clock } = this.#parts;
-    /** When the step of a command that is not plain began. Plain commands do not read the clock. */
+    /** The start time of the current regular command. Fast-path commands do not read the clock. */
     let sinceMs: number | undefined;
     while (!this.#isEnding) {
       if (sinceMs !== undefined) {
@@ -384,7 +395,7 @@ export class Connection implements Waiter {
     if (this.#hasClientEnded || this.session.isQuitting) this.#isEnding = true;
   }
 
-  /** Begins the next command on the fast path if it can. The store applies admission control. */
+  /** Starts the next command on the fast path if possible. The store applies admission control. */
   #takePlain(): 'taken' | 'incomplete' | 'other' {
     if (!this.#parts.takesPlain || this.#isFirst) return 'other';
     if (this.#nextCommand !== undefined || this.#isRefusing) return 'other';
@@ -392,13 +403,15 @@ export class Connection implements Waiter {
     const found = this.#plain.take(this.#parser);
     if (found === 'taken') {
       if (this.#reservedBytes > 0) this.#reserve(0);
-      // The store may confirm it at the end of this turn.
+      // The store may acknowledge the command at the end of this tick.
       this.#askFlush();
     }
     return found;
   }
 
-  /** Reserves memory for a complete command; false if the command was refused for its size. */
+  /**
+   * Reserves memory for a complete command. Returns false if the command was rejected for its size.
+   */
   #reserveForWhole(args: readonly Buffer[]): boolean {
     const bytes = this.#parser.bytesOf(args);
     if (args.length === 0) this.#pipeline.refuse(this.#parser.takeRefusal());
@@ -410,8 +423,8 @@ export class Connection implements Waiter {
   }
 
   /**
-   * Reserves memory for an unfinished command. If the budget is spent, the rest of it is read but
-   * not stored.
+   * Reserves memory for an unfinished command. If the budget is exhausted, the rest of the command
+   * is read but not stored.
    */
   #reserveForUnfinished(): void {
     if (this.#reserve(this.#parser.memoryBytes)) return;
@@ -420,7 +433,10 @@ export class Connection implements Waiter {
     this.#reserve(0);
   }
 
-  /** Changes the reservation to `bytes`; false if the shared budget has not that much left. */
+  /**
+   * Changes the reservation to `bytes`. Returns false if the shared budget does not have enough
+   * left.
+   */
   #reserve(bytes: number): boolean {
     const more = bytes - this.#reservedBytes;
     if (more !== 0 && !this.#parts.commandMemory.take(more)) return false;
@@ -478,8 +494,8 @@ export class Connection implements Waiter {
   }
 
   /**
-   * Refused commands that wait for earlier replies cost almost nothing, so many more of them are
-   * allowed than commands that are being executed.
+   * Whether no further command may start. Rejected commands that wait for earlier replies cost
+   * almost nothing, so many more of them are allowed than executing commands.
    */
   #isFull(inFlightMax: number): boolean {
     const { inFlight, unfinished, window } = this.#pipeline;
@@ -508,7 +524,7 @@ export class Connection implements Waiter {
     this.#pipelineBytes = bytes;
   }
 
-  /** Sends a last reply and closes. */
+  /** Sends a final error reply and closes the connection. */
   #endWithError(why: string): void {
     this.#pipeline.refuse(why);
     this.#isEnding = true;
@@ -536,8 +552,8 @@ export class Connection implements Waiter {
   }
 
   /**
-   * Sends a message of a channel. Nobody can slow down those who publish, so a client that does not
-   * read what it asked for is cut off before its messages fill the memory.
+   * Sends a pub/sub message. Publishers cannot be slowed down, so a subscriber that does not read
+   * is disconnected before its messages fill the memory.
    */
   #push(message: readonly Reply[]): void {
     if (this.#isOver || this.#isEnding) return;
@@ -555,7 +571,7 @@ export class Connection implements Waiter {
     this.#unsentBytes = bytes;
   }
 
-  /** Sends what is written; a promise if more should wait until clients have read that. */
+  /** Flushes buffered replies. Returns a promise if the caller must wait for output to drain. */
   #roomToWrite(): Promise<void> | undefined {
     this.#send();
     const { clock, replyMemory } = this.#parts;
@@ -584,7 +600,7 @@ export class Connection implements Waiter {
 
 /** Reading pauses when the inbox has this size. */
 export const INBOX_BYTES_MAX = 128 * 1024;
-/** The size of one read. After a read of this size there is usually more in the socket. */
+/** The size of one socket read. After a full read there is usually more data in the socket. */
 const READ_BYTES = 64 * 1024;
 
 interface Chunk {
@@ -593,16 +609,19 @@ interface Chunk {
 }
 
 /**
- * The chunks of a connection that were read but not parsed, with the times at which they arrived.
- * Reading goes on while commands wait for admission, because only that tells how long requests have
+ * The chunks of a connection that have been read but not parsed, with their arrival times. Reading
+ * continues while commands wait for admission, because only then is it known how long requests have
  * waited and whether the client is still sending. While the inbox is full the socket is paused, and
- * what is read next may have waited in the kernel since then.
+ * the next data read may have waited in the kernel since the pause.
  */
 export class Inbox {
   #chunks: Chunk[] = [];
   #bytes = 0;
   #newestMs = 0;
-  /** Since when the next chunk may have waited in the socket; undefined if it has not. */
+  /**
+   * The time since which the next chunk may have waited in the socket; undefined if it has not
+   * waited.
+   */
   #unreadSinceMs: number | undefined;
 
   get isFull(): boolean {
@@ -628,15 +647,15 @@ export class Inbox {
     return chunk;
   }
 
-  /** Call it when the socket is paused. */
+  /** Records that reading from the socket has been paused. */
   pauseReading(nowMs: number): void {
     this.#unreadSinceMs ??= nowMs;
   }
 }
 
-/** How long to wait for the client to close, after everything was sent. */
+/** How long to wait for the client to close after everything has been sent. */
 const LINGER_MS = 1_000;
-/** How long to wait for a client that does not read what is still to be sent. */
+/** How long to wait for a client that does not read the remaining output. */
 const SEND_MS_MAX = 30_000;
 
 /**

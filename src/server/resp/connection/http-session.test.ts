@@ -36,7 +36,7 @@ async function run(lines: readonly string[]): Promise<unknown> {
   return replies.map(shown);
 }
 
-test('commands are answered in their order, by the rules of connections', async () => {
+test('replies come in command order, by the same rules as on a connection', async () => {
   const counts = Array.from({ length: 500 }, () => 'INCR count');
   deepEqual(
     await run(counts),
@@ -51,14 +51,14 @@ test('commands are answered in their order, by the rules of connections', async 
   ]);
 });
 
-test('without a login nothing is done', async () => {
+test('an unauthenticated session cannot run commands', async () => {
   const stranger = visit({ account: access.nobody });
   deepEqual((await stranger.run([[Buffer.from('DBSIZE')]])).map(shown), [
     '-NOAUTH Authentication required.',
   ]);
 });
 
-test('what needs a connection is refused', async () => {
+test('commands that need a connection are rejected', async () => {
   const lines = ['SUBSCRIBE news', 'MONITOR', 'CLIENT REPLY OFF', 'PSUBSCRIBE *', 'PING'];
   const replies = (await run(lines)) as string[];
   equal(replies.pop(), '+PONG');
@@ -71,7 +71,7 @@ test('replies may be of any size', async () => {
   deepEqual(replies, ['+OK', Array(50).fill(value), value]);
 });
 
-test('commands are taken only as fast as their replies are consumed', async () => {
+test('commands are started only as fast as their replies are consumed', async () => {
   const here = visit();
   let [taken, answered] = [0, 0];
   function* commands() {
@@ -85,7 +85,7 @@ test('commands are taken only as fast as their replies are consumed', async () =
   equal(answered, 5_000);
 });
 
-test('while unsent replies fill their budget, only large reads are refused', async () => {
+test('while unsent replies exhaust their budget, only large reads are rejected', async () => {
   const value = 'x'.repeat(REPLIES_BYTES_MAX);
   await run([`SET large ${value}`]);
   const stalled = visit();
@@ -97,7 +97,7 @@ test('while unsent replies fill their budget, only large reads are refused', asy
   deepEqual(await run(['GET large']), [value]);
 });
 
-test('a listener gets messages until it ends', async () => {
+test('a subscriber receives messages until its session ends', async () => {
   const messages: string[] = [];
   const listener = visit({ onMessage: (message: readonly Reply[]) => messages.push(`${message}`) });
   await listener.run([[Buffer.from('SUBSCRIBE'), Buffer.from('news')]]);
@@ -107,7 +107,7 @@ test('a listener gets messages until it ends', async () => {
   deepEqual(messages, ['message,news,one']);
 });
 
-test('what has not begun when the client goes never will', async () => {
+test('commands that have not started when the client leaves never run', async () => {
   const leaving = visit();
   const lines = Array.from({ length: 1_000 }, () =>
     ['INCR', 'late'].map((word) => Buffer.from(word)),
@@ -119,7 +119,7 @@ test('what has not begun when the client goes never will', async () => {
   equal(Number(count) < lines.length, true, String(count));
 });
 
-test('who leaves while SUBSCRIBE has to wait listens to nothing afterwards', async () => {
+test('a client that leaves while SUBSCRIBE is waiting is not subscribed afterwards', async () => {
   await run(['CLIENT PAUSE 300']);
   const listener = visit({ onMessage: () => undefined });
   const joining = listener.run([[Buffer.from('SUBSCRIBE'), Buffer.from('paused')]]);

@@ -1,9 +1,9 @@
-// Commands that did not come over a connection of the Redis protocol, but in an HTTP request. They
-// go through a pipeline of their own, so that all rules for commands hold for them too: their
-// order, rights, limits, transactions and counters.
+// The session for Redis commands that arrive in an HTTP request instead of on a Redis connection.
+// They go through their own pipeline, so that all rules for commands apply to them too: ordering,
+// permissions, limits, transactions and counters.
 //
-// As on a connection, the next command is taken only while there is room, and replies are produced
-// only as fast as the caller consumes them. So a request of any length takes little memory.
+// As on a connection, the next command starts only while there is room, and replies are produced
+// only as fast as the caller consumes them. So a request of any length uses little memory.
 
 import type { Clock } from '../../../host/host.ts';
 import type { Account } from '../../access/access-control.ts';
@@ -17,7 +17,7 @@ export interface VisitOptions {
   readonly account: Account;
   readonly remoteAddress: string;
   readonly localAddress: string;
-  /** Takes the messages of channels. Without it there is no way to listen. */
+  /** Receives pub/sub messages. Without this callback the session cannot subscribe. */
   readonly onMessage?: (message: readonly Reply[]) => void;
 }
 
@@ -32,7 +32,7 @@ export type ReplyPart =
   | { readonly kind: 'array'; readonly count: number }
   | { readonly kind: 'item'; readonly reply: Reply; readonly isLast: boolean };
 
-/** No further command starts while the unanswered commands have this many words. */
+/** No further command starts while the in-flight commands have this many words. */
 export const WORDS_IN_FLIGHT_MAX = 16_384;
 /** No further command starts while this many bytes of replies wait for the caller. */
 const WAITING_BYTES_MAX = 64 * 1024;
@@ -41,7 +41,10 @@ const NO_REPLY_MEMORY = replyOf(
   'unsent replies take all the memory that this node has for them; nothing was changed',
 );
 
-/** They change what a connection gets beside the replies, and a request has no connection. */
+/**
+ * Commands that change what a connection receives besides replies, so an HTTP request cannot use
+ * them.
+ */
 const NEEDS_CONNECTION = /^([ps]?(un)?subscribe|monitor|client\|(reply|tracking))$/;
 
 export class Visit {
@@ -51,7 +54,7 @@ export class Visit {
   readonly #replies: ReplyQueue;
   readonly #mayListen: boolean;
   #onProgress = Promise.withResolvers<void>();
-  /** Words of the commands that have started since the pipeline was last empty. */
+  /** Number of words in the commands that have started since the pipeline was last empty. */
   #wordsInFlight = 0;
 
   constructor(id: number, { onMessage, ...from }: VisitOptions, parts: VisitParts) {
@@ -76,8 +79,8 @@ export class Visit {
 
   /**
    * Runs commands as a connection does, and yields their replies in order. Before every step but
-   * the first it awaits `pause`; a step that is `undefined` only offers that pause. If the visit
-   * ends meanwhile, the remaining replies are missing.
+   * the first it awaits `pause`; a step that is `undefined` only offers that pause. If the session
+   * ends meanwhile, the remaining replies are omitted.
    */
   async *stream(
     steps: Iterable<readonly Buffer[] | undefined>,
@@ -110,7 +113,10 @@ export class Visit {
     return replies;
   }
 
-  /** Call it when the request is over, or its client is gone: what has not begun never will. */
+  /**
+   * Ends the session when the request has finished or its client has disconnected. Commands that
+   * have not started never will.
+   */
   end(): void {
     if (this.session.isOver) return;
     this.#pipeline.close();
@@ -163,20 +169,20 @@ export class Visit {
 }
 
 /**
- * The replies that the caller has not consumed yet. They count for the budget that they share with
- * the unsent replies of connections. While that is spent, a large reply to a read is replaced by an
- * error; the reply to a write is kept, because the client could not get it again.
+ * The replies that the caller has not consumed yet. They count towards the budget that they share
+ * with the unsent replies of connections. While that budget is exhausted, a large reply to a read
+ * is replaced by an error; the reply to a write is kept, because the client could not get it again.
  */
 class ReplyQueue implements ReplySink {
   protocol: 2 | 3 = 2;
-  /** Size of the parts that wait or are being consumed. */
+  /** Total size of the parts that are waiting or being consumed. */
   bytes = 0;
   readonly #budget: SharedBudget;
   #parts: ReplyPart[] = [];
   /** For each command whose reply has not begun, whether the command is read-only. */
   readonly #expected: boolean[] = [];
   #isOfRead = false;
-  /** Items of the last reply that are still to come. */
+  /** Number of items of the last reply that are still to come. */
   #itemsLeft = 0;
   #consumed: PromiseWithResolvers<void> | undefined;
   #isClosed = false;
@@ -220,7 +226,10 @@ class ReplyQueue implements ReplySink {
     this.#consumed = undefined;
   }
 
-  /** Undefined if no part is waiting. */
+  /**
+   * Returns a promise that resolves when the waiting parts are consumed; undefined if none are
+   * waiting.
+   */
   whenConsumed(): Promise<void> | undefined {
     if (this.#isClosed || this.length === 0) return undefined;
     this.#consumed ??= Promise.withResolvers();

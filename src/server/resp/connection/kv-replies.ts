@@ -1,6 +1,7 @@
-// The replies to plain KV.GET and KV.PUT, byte by byte as commands/kv-commands.ts would have them.
-// The client for Node.js sends only these, and a reply has eight named parts. So most bytes are
-// encoded in advance: the names, and the receipt, of which there are few different ones.
+// Encodes the fast-path replies to KV.GET and KV.PUT, byte for byte as commands/kv-commands.ts
+// would. The Node.js client sends only these commands, and a reply has eight named fields. So most
+// bytes are encoded in advance: the field names, and the receipts, of which there are few distinct
+// ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
@@ -14,7 +15,10 @@ import {
 import { receiptFields } from '../commands/kv-commands.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
 
-/** Enough for each pair of nodes of a large cluster; then the memory is used anew. */
+/**
+ * Maximum number of cached receipts, enough for each pair of nodes in a large cluster. The cache is
+ * cleared when it is full.
+ */
 const RECEIPTS_MAX = 1_000;
 
 const CONTEXT = '$7\r\ncontext\r\n';
@@ -24,12 +28,12 @@ const BEFORE_CONTEXT = Buffer.from(CONTEXT);
 const MISSING = Buffer.from(`$6\r\nvalues\r\n*0\r\n$8\r\nexpiries\r\n*0\r\n${CONTEXT}`);
 const APPLIED = Buffer.from(`$7\r\napplied\r\n:1\r\n${CONTEXT}`);
 const TOKEN = Buffer.from('$5\r\ntoken\r\n');
-/** The names that come before those of the receipt. */
+/** Number of reply fields that precede the fields of the receipt. */
 const READ_FIELDS = 3;
 const WRITE_FIELDS = 2;
 const RECEIPT_FIELDS = 5;
 
-/** The part of a reply to KV.GET that is known before other nodes have answered. */
+/** Writes the part of a KV.GET reply that is known before other nodes have responded. */
 export function beginFound(
   writer: RespWriter,
   keyspace: KeyspaceNumber,
@@ -45,7 +49,7 @@ export function beginFound(
   writer.write(encodeContext(found.context, keyspace));
 }
 
-/** The same where there is no value. */
+/** Writes the start of a KV.GET reply for a key without a value. */
 export function beginMissing(
   writer: RespWriter,
   keyspace: KeyspaceNumber,
@@ -57,7 +61,7 @@ export function beginMissing(
   writer.write(encodeContext(context, keyspace));
 }
 
-/** The same for KV.PUT. */
+/** Writes the start of a KV.PUT reply. */
 export function beginWritten(
   writer: RespWriter,
   keyspace: KeyspaceNumber,
@@ -69,16 +73,21 @@ export function beginWritten(
   writer.write(encodeContext(context, keyspace));
 }
 
-/** The token comes last, and only in linearizable keyspaces. */
+/**
+ * Returns the number of receipt fields. The token comes last, and only in linearizable keyspaces.
+ */
 function fieldsOf({ token }: Receipt): number {
   return token === undefined ? RECEIPT_FIELDS : RECEIPT_FIELDS + 1;
 }
 
-/** Encodes the rest of these replies. Each server has one. */
+/** Encodes the receipt at the end of KV.GET and KV.PUT replies. Each server has one encoder. */
 export class ReceiptEncoder {
   readonly #store: Store;
   readonly #known = new Map<string, Buffer>();
-  /** The requests of a batch share their receipt. It may grow, but what it said stays true. */
+  /**
+   * The last encoded receipt, cached because the requests of a batch share it. A receipt may gain
+   * nodes later, but its earlier content stays true.
+   */
   #last: { receipt: Receipt; protocol: 2 | 3; encoded: Buffer } | undefined;
 
   constructor(store: Store) {
@@ -95,7 +104,7 @@ export class ReceiptEncoder {
     writer.write(receipt.token);
   }
 
-  /** Without the token, which is another one each time. */
+  /** Encodes a receipt without its token, which differs for every request. */
   #encode(receipt: Receipt, protocol: 2 | 3): Buffer {
     const { nodes, fallbacks, durability, epoch } = receipt;
     const name = `${protocol} ${durability} ${epoch} ${nodes.join()} ${fallbacks.join()}`;

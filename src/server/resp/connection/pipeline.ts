@@ -1,20 +1,21 @@
-// The commands of one connection between the parser and the writer. They start in the order that
-// command-order.ts allows, run concurrently, and are answered strictly in the order of arrival.
+// Manages the commands of one connection between the parser and the writer. Commands start in the
+// order that command-order.ts allows and run concurrently, but replies are written strictly in
+// order of arrival.
 //
-// If a command is answered synchronously while nothing else is in flight, its reply is written at
-// once, without a promise. All other commands wait in `#pending` until the replies before them are
-// written.
+// If a command completes synchronously while nothing else is in flight, its reply is written
+// immediately, without a promise. All other commands wait in `#pending` until the earlier replies
+// are written.
 //
-// Fast-path requests (plain-commands.ts) have a queue of their own, and run beside these commands.
-// Each entry of `#pending` records how many fast-path replies precede it, which merges the two
-// queues. A command is blocked while an earlier fast-path request on one of its keys is open; a
-// command without keys is blocked until all earlier fast-path replies are written.
+// Fast-path requests (plain-commands.ts) have their own queue and run concurrently with these
+// commands. Each entry of `#pending` records how many fast-path replies precede it, which merges
+// the two queues. A command is blocked while an earlier fast-path request on one of its keys is in
+// flight; a command without keys is blocked until all earlier fast-path replies are written.
 //
 // Large replies do not accumulate: the larger they are, the fewer commands run concurrently, and a
 // streamed array is produced as fast as the client reads it.
 //
-// The session (protocol, CLIENT REPLY) is read when a command starts. That is correct because a
-// command that changes the session starts after all commands before it and before all after it.
+// The session state (protocol, CLIENT REPLY) is read when a command starts. That is correct because
+// a command that changes the session starts after all earlier commands and before all later ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import { messageOf } from '../../../base/errors.ts';
@@ -51,16 +52,18 @@ export interface CommandSet {
 }
 
 /**
- * A command that has waited longer, for one that then was not served, is refused: otherwise each of
- * a hundred commands on a key that cannot be reached would use up a deadline of its own. Behind
- * commands that are served it waits however long they take, so a slow pipeline has no gaps.
+ * A command is rejected if it has waited longer than this behind a command that then could not be
+ * served. Otherwise each of a hundred commands on an unreachable key would use up its own deadline.
+ * Behind successful commands it waits indefinitely, so a slow pipeline has no gaps.
  */
 const QUEUED_MS_MAX = 5_000;
-/** A node that has its data waits no longer for the others. */
+/**
+ * Maximum wait for the node to become ready. A node with its data waits no longer for its peers.
+ */
 const START_MS_MAX = 8_000;
 const READY_POLL_MS = 20;
 
-/** Where replies go, in the order of the commands. */
+/** The destination of replies, which are written in command order. */
 export type ReplySink = Pick<RespWriter, 'protocol' | 'write' | 'arrayOf'>;
 
 /** The replies to the fast-path requests of the connection, numbered in order of arrival. */
@@ -69,11 +72,13 @@ export interface FastPathReplies {
   readonly count: number;
   /** The number that the next request will get. */
   readonly nextNumber: number;
-  /** The number of the first reply that is not final; `nextNumber` if all are final. */
+  /** Returns the number of the first reply that is not final, or `nextNumber` if all are final. */
   firstOpenNumber(): number;
-  /** Whether a command with this effect on `key` must wait for an open request. */
+  /** Whether a command with this effect on `key` must wait for an in-flight fast-path request. */
   conflictsWith(key: Buffer, effect: Effect): boolean;
-  /** Writes the leading final replies with numbers below `end`. Returns whether none is left. */
+  /**
+   * Writes the leading final replies numbered below `end`. Returns whether all of them are written.
+   */
   releaseBefore(end: number): boolean;
 }
 
@@ -96,61 +101,68 @@ export interface PipelineParts {
   readonly commandMemory: SharedBudget;
   readonly clock: Clock;
   readonly log: Log;
-  /** A number that clients cannot guess; see command-keys.ts. */
+  /** A hash seed that clients cannot guess; see command-keys.ts. */
   readonly hashSeed: number;
-  /** Commands that were found before, by the Buffer of their name; see CommandNameCache. */
+  /** Cache of command lookups, keyed by the Buffer of the name; see CommandNameCache. */
   readonly foundByName: WeakMap<Buffer, Found>;
   isReady(): boolean;
   /**
-   * Called when a command has ended asynchronously: there may be output, and room for more
-   * commands.
+   * Called when a command has finished asynchronously, so there may be output and room for more.
    */
   onProgress(): void;
-  /** Sends what is written; a promise if more should wait until clients have read that. */
+  /** Flushes buffered replies. Returns a promise if the caller must wait for output to drain. */
   roomToWrite(): Promise<void> | undefined;
-  /** Ends the connection. */
+  /** Closes the connection. */
   abort(): void;
 }
 
 interface Pending {
-  /** Undefined if the command was refused with `reply`. */
+  /** Undefined if the command was rejected with `reply`. */
   readonly command: Command | undefined;
   args: readonly Buffer[];
   reply: Reply;
-  /** The fast-path replies with lower numbers precede this reply. */
+  /** Fast-path replies numbered below this value precede this reply. */
   fastPathEnd: number;
-  /** Bytes of the shared budget that are released if the command never starts. */
+  /** Bytes reserved in the shared budget, which are released if the command never starts. */
   reservedBytes: number;
-  /** Monotonic time since when the command has waited for its start; 0 if it did not have to. */
+  /**
+   * The monotonic time at which the command began waiting to start; 0 if it did not have to wait.
+   */
   queuedSinceMs: number;
-  /** Writes a streamed reply when its turn has come. */
+  /** Writes a streamed reply once all earlier replies are written. */
   streamReply: (() => Promise<void>) | undefined;
-  /** Number of consecutive commands with this reply; more than 1 only for refused ones. */
+  /** Number of consecutive commands with this reply; more than 1 only for rejected commands. */
   count: number;
   isDone: boolean;
   isSilent: boolean;
   protocol: 2 | 3;
-  /** Undefined unless it is no command but waits for the replies before it. */
+  /** Set if this entry is not a command but a callback that waits for the earlier replies. */
   run: (() => void) | undefined;
 }
 
 /**
- * A command with more arguments waits for all commands before it; checking each of its keys would
- * cost too much.
+ * A command with more arguments than this waits for all earlier commands, because checking each of
+ * its keys would cost too much.
  */
 const MANY_ARGUMENTS = 4_096;
-/** A command with more keys waits for all earlier fast-path requests, for the same reason. */
+/**
+ * A command with more keys than this waits for all earlier fast-path requests instead of comparing
+ * keys.
+ */
 const COMPARED_KEYS_MAX = 8;
 const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
 const FREE: Claim = { kind: 'free' };
 const BARRIER: Claim = { kind: 'barrier' };
-/** Answered entries at the front of the queue are removed in groups of this size. */
+/**
+ * Entries whose replies are written are removed from the front of the queue in batches of this
+ * size.
+ */
 const ANSWERED_MAX = 256;
-/** The memory of a message that waits for the end of a streamed reply, beside its bytes. */
+/** Memory overhead of a message that waits for the end of a streamed reply. */
 const HELD_MESSAGE_BYTES = 200;
 /**
- * A client is disconnected when so many invalidations wait behind a command that does not end. The
- * largest DEL causes fewer.
+ * A client is disconnected when this many invalidations wait behind a command that does not finish.
+ * The largest possible DEL causes fewer.
  */
 const WAITING_MAX = 1_100_000;
 const NO_ARGS: readonly Buffer[] = [];
@@ -169,31 +181,34 @@ export class Pipeline {
   readonly #fastPath: FastPathReplies;
   /** The commands that wait for fast-path requests, in order of arrival. */
   #blocked: ScheduledCommand<Pending>[] = [];
-  /** In order of arrival; entries before `#first` are answered. */
+  /** The commands in order of arrival. Entries before `#first` have had their replies written. */
   #pending: Pending[] = [];
   #first = 0;
   #unfinished = 0;
   #isClosed = false;
   #isWriting = false;
-  /** Part of a reply is written. */
+  /** Whether a streamed reply is partly written. */
   #isStreaming = false;
-  /** Messages that came while a reply was streamed, and their size. */
+  /** Messages that arrived while a reply was being streamed, and their total size. */
   #held: Reply[] = [];
   #heldBytes = 0;
   /** Whether the commands that arrive now follow a MULTI. */
   #isQueueing = false;
   #window = FIRST_WINDOW;
-  /** Size of the latest command if it was large, and of the latest reply that was waited for. */
+  /** Sizes of the latest command (if it was large) and of the latest asynchronous reply. */
   #commandBytes = 0;
   #replyBytes = 0;
   /** The largest value that a command has read since the window was last adjusted. */
   readonly #usage = { valueBytes: 0 };
-  /** A command begins that is not among `#pending` yet; and what waits for the reply to it. */
+  /**
+   * Whether a command is starting that is not in `#pending` yet, and the callbacks that must run
+   * after its reply.
+   */
   #isBeginning = false;
   readonly #afterBeginning: (() => void)[] = [];
-  /** Set while commands wait for the node to be ready. They go on in their order. */
+  /** Set while commands wait for the node to be ready. They resume in their original order. */
   #starting: Promise<void> | undefined;
-  /** Commands that may start, in order, but wait for the end of the turn; see #startAll(). */
+  /** Commands that may start but are deferred to the end of the tick, in order; see #startAll(). */
   #deferred: ScheduledCommand<Pending>[] | undefined;
 
   constructor(parts: PipelineParts) {
@@ -202,25 +217,25 @@ export class Pipeline {
     this.#fastPath = parts.fastPath ?? NO_FAST_PATH;
   }
 
-  /** Number of commands that are not answered yet. */
+  /** Number of commands whose replies are not written yet. */
   get inFlight(): number {
     return this.#pending.length - this.#first;
   }
 
   /**
-   * Number of commands that are still being executed or wait for their start; the others only wait
-   * for earlier replies.
+   * Number of commands that are executing or waiting to start. The other in-flight commands only
+   * wait for earlier replies.
    */
   get unfinished(): number {
     return this.#unfinished;
   }
 
-  /** The memory of the unanswered commands, if they resemble the latest command and reply. */
+  /** Estimated memory of the in-flight commands, if they resemble the latest command and reply. */
   get expectedBytes(): number {
     return this.inFlight * (this.#commandBytes + this.#replyBytes);
   }
 
-  /** How many commands may be unfinished so that their replies stay below outputBytesMax. */
+  /** Maximum number of unfinished commands that keeps their replies below outputBytesMax. */
   get window(): number {
     return this.#window;
   }
@@ -248,7 +263,7 @@ export class Pipeline {
     }
   }
 
-  /** Admission class of the command; undefined if it bypasses admission control. */
+  /** Returns the admission class of the command, or undefined if it bypasses admission control. */
   admissionClassOf(args: readonly Buffer[]): 'read' | 'write' | undefined {
     const found = this.#find(args);
     return found.kind === 'command' ? admissionClassOf(found.command) : undefined;
@@ -256,8 +271,8 @@ export class Pipeline {
 
   /**
    * Starts or queues a command. `args` must not change until the reply is written. If `isOverdue`,
-   * the command is refused wherever the node is overloaded. `reservedBytes` are released to the
-   * shared budget when the command ends.
+   * the command is rejected whenever the node is overloaded. `reservedBytes` are released to the
+   * shared budget when the command finishes.
    */
   execute(args: readonly Buffer[], isOverdue: boolean, reservedBytes: number): void {
     const { session, server } = this.#parts;
@@ -280,8 +295,8 @@ export class Pipeline {
   }
 
   /**
-   * Writes something that the client has not asked for, such as a message of a channel, between two
-   * replies. Answers the bytes that have to wait.
+   * Writes an unsolicited message, such as a pub/sub message, between two replies. Returns the
+   * number of bytes that are held back behind a streamed reply.
    */
   push(message: Reply): number {
     if (this.#isStreaming) {
@@ -289,7 +304,7 @@ export class Pipeline {
       this.#heldBytes += bytesOf(message) + HELD_MESSAGE_BYTES;
       return this.#heldBytes;
     }
-    // One of them may say that the message will come.
+    // Write finished replies first, because one of them may confirm the message's subscription.
     this.#writeDone();
     const { session, writer } = this.#parts;
     writer.protocol = session.protocol;
@@ -297,7 +312,7 @@ export class Pipeline {
     return 0;
   }
 
-  /** Calls `run` between two replies, after those to all commands that have come so far. */
+  /** Calls `run` between two replies, after the replies to all commands received so far. */
   afterReplies(run: () => void): void {
     if (this.#isBeginning) this.#afterBeginning.push(run);
     else if (this.#isAllAnswered) run();
@@ -305,7 +320,7 @@ export class Pipeline {
     else this.#append({ ...pendingOf(undefined, NO_ARGS, SILENCE), isDone: true, run });
   }
 
-  /** Answers an error for input that is not a command, after all earlier replies. */
+  /** Sends an error for input that is not a command, after all earlier replies. */
   refuse(text: string): void {
     this.#refuse(error(text));
   }
@@ -323,8 +338,8 @@ export class Pipeline {
   }
 
   /**
-   * The error for an overdue command if the node is overloaded. It is refused before it gets its
-   * place in the order of commands.
+   * Returns the error for an overdue command if the node is overloaded. The command is rejected
+   * before it enters the command order.
    */
   #refusalOf(command: Command | undefined): Reply | undefined {
     const kind = command && admissionClassOf(command);
@@ -333,7 +348,7 @@ export class Pipeline {
   }
 
   /**
-   * Queues a refusal. It bypasses the order of commands unless a barrier or a free command is
+   * Queues a rejection. It bypasses the command order unless a barrier or a free command is
    * waiting.
    */
   #refuse(reply: Reply): void {
@@ -352,7 +367,7 @@ export class Pipeline {
     return this.inFlight === 0 && this.#fastPath.count === 0;
   }
 
-  /** For a command that is done. */
+  /** Writes the reply of a finished command, or queues it behind earlier replies. */
   #writeOrAppend(pending: Pending): void {
     if (this.#isAllAnswered) this.#write(pending);
     else this.#append(pending);
@@ -398,10 +413,10 @@ export class Pipeline {
 
   #mustWaitForFastPath(command: Command | undefined, claim: Claim): boolean {
     const fastPath = this.#fastPath;
-    // A command that is held already waits for all fast-path replies.
+    // While commands are held, an earlier command already waits for all fast-path replies.
     if (fastPath.count === 0 || this.#order.isHolding) return false;
     if (claim.kind !== 'keyed' || claim.keys.length > COMPARED_KEYS_MAX) return true;
-    // A script, which counts its keys, may use more keys than it names.
+    // A script (a command with a key count) may use more keys than it declares.
     if (command?.keys.countAt !== undefined) return true;
     return claim.keys.some((key) => fastPath.conflictsWith(key, claim.effect));
   }
@@ -410,7 +425,7 @@ export class Pipeline {
     const { account } = this.#parts.session;
     if (ENDS_TRANSACTION.includes(command.name)) this.#isQueueing = false;
     else if (command.name === 'multi') {
-      // Who may not begin one has the commands after it carried out at once.
+      // If the user may not run MULTI, the following commands execute immediately.
       this.#isQueueing = account.rights.allows('multi');
     }
   }
@@ -420,7 +435,7 @@ export class Pipeline {
     this.#unfinished += 1;
   }
 
-  /** Finds a command, and remembers it if its name alone identifies it. */
+  /** Finds a command, and caches the result if the name alone identifies the command. */
   #find(args: readonly Buffer[]): Found {
     const known = this.#parts.foundByName.get(args[0] as Buffer);
     if (known !== undefined) return known;
@@ -431,14 +446,16 @@ export class Pipeline {
     return found;
   }
 
-  /** Runs a command; undefined if it was answered synchronously. */
+  /**
+   * Runs a command. Returns a promise for its reply, or undefined if it completed synchronously.
+   */
   #start(pending: Pending): Promise<Reply> | undefined {
     const { session } = this.#parts;
     const modeBefore = session.replyMode;
     if (modeBefore === 'skip-next') session.replyMode = 'skipping';
     const answer = this.#answer(pending);
     if (pending.reservedBytes > 0) this.#releaseMemory(pending, answer);
-    // CLIENT REPLY ON is answered even though replies were off before it.
+    // CLIENT REPLY ON gets a reply even though replies were off before it.
     pending.isSilent = modeBefore !== 'on' && session.replyMode !== 'on';
     if (session.replyMode === 'skipping') session.replyMode = 'on';
     pending.protocol = session.protocol;
@@ -479,8 +496,8 @@ export class Pipeline {
   }
 
   /**
-   * A client whose connection was open before it heard that the node starts would report an error,
-   * although the node needs only a moment.
+   * Runs a command once the node is ready. Otherwise a client that connected before learning that
+   * the node is starting would report an error, although the node needs only a moment.
    */
   async #whenReady(command: Command, args: readonly Buffer[]): Promise<Reply> {
     const { commands, isReady, server, session, store } = this.#parts;
@@ -530,7 +547,7 @@ export class Pipeline {
   #finish(scheduled: ScheduledCommand<Pending>, reply: Reply): void {
     const { item } = scheduled;
     const { session } = this.#parts;
-    // It is answered in the protocol that it asks for, which it gets with its login.
+    // HELLO replies in the protocol that it requests, which takes effect only after its login.
     if (item.command?.name === 'hello') item.protocol = session.protocol;
     item.reply = reply;
     item.isDone = true;
@@ -542,8 +559,8 @@ export class Pipeline {
   }
 
   /**
-   * Only one part of the reply is in memory at a time, and no part is read for a client that has
-   * disconnected.
+   * Streams a reply. Only one part is in memory at a time, and no part is read for a client that
+   * has disconnected.
    */
   async #streamReply(
     scheduled: ScheduledCommand<Pending>,
@@ -567,9 +584,10 @@ export class Pipeline {
   }
 
   /**
-   * Starts these commands and those that may start when they end. It is a loop because a thousand
-   * may end at once. `before` is the reply to the command that they have waited for. After a time
-   * slice the rest are deferred, and so are all commands that become ready until they have started.
+   * Starts these commands, and any that become ready when they finish. It uses a loop because a
+   * thousand may finish at once. `previousReply` is the reply to the command that they waited for.
+   * After one time slice the rest are deferred, as are all commands that become ready until the
+   * deferred commands have started.
    */
   #startAll(ready: readonly ScheduledCommand<Pending>[], before: Reply): void {
     if (ready.length === 0) return;
@@ -611,20 +629,23 @@ export class Pipeline {
     });
   }
 
-  /** Commands without keys never are: without SELECT or MULTI the next ones mean something else. */
+  /**
+   * Whether a command has waited too long. Commands without keys never time out, because dropping a
+   * SELECT or MULTI would change the meaning of later commands.
+   */
   #isTooLate({ command, queuedSinceMs }: Pending): boolean {
     if (command === undefined || admissionClassOf(command) === undefined) return false;
     return this.#parts.clock.monotonicMs() - queuedSinceMs > QUEUED_MS_MAX;
   }
 
   #writeDone(): void {
-    // What is written may have something to say by itself.
+    // Guard against reentry, because writing an entry can run a callback that pushes a message.
     if (this.#isWriting) return;
     this.#isWriting = true;
     while (this.#first < this.#pending.length) {
       const pending = this.#pending[this.#first] as Pending;
       if (!this.#fastPath.releaseBefore(pending.fastPathEnd)) break;
-      // One that nobody wants is over at once.
+      // A suppressed streamed reply finishes immediately, so `isDone` is checked again.
       if (!pending.isDone) this.#beginStreaming(pending);
       if (!pending.isDone) break;
       this.#first++;
@@ -660,17 +681,20 @@ export class Pipeline {
       return;
     }
     if (isError(reply)) countError(server.counters, reply.text, count);
-    // As in Redis, CLIENT REPLY hides no messages, nor that somebody listens or has stopped.
+    // As in Redis, CLIENT REPLY does not suppress messages or subscription confirmations.
     if (isSilent && !isPushes(reply)) return;
     writer.protocol = protocol;
     for (let i = 0; i < count; i++) writer.write(reply);
   }
 
-  /** Commands after MULTI are only queued, in the order in which they arrived. */
+  /**
+   * Returns the command's ordering claim. Commands after MULTI are only queued, in order of
+   * arrival.
+   */
   #claimOf(command: Command | undefined, args: readonly Buffer[]): Claim {
     if (command === undefined || (this.#isQueueing && command.name !== 'multi')) return FREE;
     if (isBarrier(command)) return BARRIER;
-    // A sharded channel has the place of a key, and messages need not wait for each other.
+    // A sharded channel is in the position of a key, but messages need not wait for each other.
     if (command.keys.first === 0 || command.docs.group === 'pubsub') return FREE;
     if (args.length > MANY_ARGUMENTS) return BARRIER;
     const keys = keysOf(command, args);
@@ -685,7 +709,7 @@ export class Pipeline {
   }
 }
 
-/** The reply for a command that has thrown. A bug is logged. */
+/** Returns the reply for a command that has thrown. Unexpected errors are logged as bugs. */
 export function replyOfFailure(
   thrown: unknown,
   command: Pick<Command, 'name'> | undefined,
@@ -698,7 +722,7 @@ export function replyOfFailure(
   return INTERNAL_ERROR;
 }
 
-/** Whether a command waits while the node starts: other nodes can answer those without keys. */
+/** Whether a command waits while the node starts. Other nodes can serve commands without keys. */
 function mayWait(command: Command | undefined): boolean {
   return command !== undefined && command.keys.first > 0;
 }
@@ -725,9 +749,7 @@ function pendingOf(command: Command | undefined, args: readonly Buffer[], reply:
   };
 }
 
-/**
- * Whether `next` can be counted in the entry of `before` because both are refused in the same way.
- */
+/** Whether `next` can share the previous entry because both are rejected in the same way. */
 function canJoin(before: Pending, next: Pending): boolean {
   const { reply, isSilent, protocol } = next;
   if (!before.isDone || before.reply !== reply) return false;
@@ -743,18 +765,18 @@ export function isStreamed(reply: Reply): reply is StreamedArray {
   );
 }
 
-/** The result of a look-up; command-table.ts has the implementation. */
+/** The result of a command lookup; command-table.ts has the implementation. */
 export type Found =
   | { readonly kind: 'command'; readonly command: Command }
   | { readonly kind: 'unknown-command' }
   | { readonly kind: 'unknown-subcommand'; readonly parent: Command };
 const LOADING = error('LOADING Kvorum is starting');
-/** Redis repeats at most this much of an unknown name, and of all arguments together. */
+/** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */
 const ECHOED_BYTES_MAX = 128;
 
 /**
- * The error for a command that cannot be started; undefined if it can. Clients and their test
- * suites match these texts, so they are exactly those of Redis 7.0.
+ * Returns the error for a command that cannot be started, or undefined if it can. Clients and their
+ * test suites match these texts, so they are exactly those of Redis 7.0.
  */
 export function refusal(
   found: Found,
@@ -774,7 +796,8 @@ export function refusal(
     return error(`ERR wrong number of arguments for '${name}' command`);
   }
   // As in Redis, only commands with the flag `loading` run while the node starts. CLUSTER does not
-  // have it: this node would show a cluster of itself alone, so clients must ask another node.
+  // have the flag, because this node would report a cluster of only itself; clients must ask
+  // another node.
   if (!isReady && !found.command.flags.includes('loading')) return LOADING;
   return checkCommandSize(found.command, args);
 }

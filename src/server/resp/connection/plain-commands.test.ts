@@ -1,5 +1,5 @@
-// Plain GETs and SETs through a whole connection, whose socket, turns and confirmations the test
-// controls.
+// Tests fast-path GETs and SETs through a whole connection, with the socket, event-loop ticks and
+// store confirmations under the test's control.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import type { Socket } from 'node:net';
@@ -22,14 +22,14 @@ import { runCommand } from './run-command.ts';
 
 const BUDGET_BYTES = 1024 * 1024;
 
-/** A client whose bytes arrive when the test says so. */
+/** A client whose input arrives under the test's control. */
 class Conversation {
   readonly store = new TestStore();
   readonly plain = new TestPlainRequests(this.store);
   readonly server = testServer([]);
   readonly connection: Connection;
   readonly socket: Duplex;
-  /** What the connection sent, one string for each write. */
+  /** The output of the connection, one string per socket write. */
   writes: string[] = [];
   isReady = true;
   readonly pipelineMemory = new SharedBudget(BUDGET_BYTES);
@@ -47,7 +47,7 @@ class Conversation {
       },
     });
     Object.assign(this.socket, { setTimeout() {} });
-    // No time passes, so that no time slice ends before the test ends the turn.
+    // The clock is frozen, so that no time slice ends before the test ends the tick.
     const clock = { ...this.server.clock, monotonicMs: () => 0 };
     this.connection = new Connection(1, this.socket as Socket, {
       store: this.store,
@@ -80,19 +80,21 @@ class Conversation {
     return this;
   }
 
-  /** Ends the turn of the event loop. */
+  /** Ends the current event-loop tick. */
   async endTurn(): Promise<void> {
     for (const connection of this.#flushes.splice(0)) connection.flush();
     await new Promise((resolve) => setImmediate(resolve));
   }
 
-  /** Confirms or corrects the open answer with this number. */
+  /** Confirms or corrects the pending reply at this index. */
   async answer(index = 0, outcome?: Parameters<ExpectedAnswers['correct']>[1]): Promise<void> {
     const [answer] = this.plain.unanswered.splice(index, 1);
     await answer?.(outcome);
   }
 
-  /** Closes the client's side; everything is answered, and then the connection ends. */
+  /**
+   * Closes the client's side, resolves all pending replies, and waits for the connection to end.
+   */
   async finish(): Promise<this> {
     this.socket.emit('end');
     while (!this.socket.writableEnded) {
@@ -107,7 +109,7 @@ function command(...words: readonly string[]): string {
   return `*${words.length}\r\n${words.map((each) => `$${each.length}\r\n${each}\r\n`).join('')}`;
 }
 
-describe('a pipeline over the plain way', () => {
+describe('a pipeline on the fast path', () => {
   const key = fc.constantFrom('a', 'b', 'key:1');
   const value = fc.oneof(
     { arbitrary: fc.constantFrom('', '1', '22', 'x'.repeat(50)), weight: 19 },
@@ -145,7 +147,10 @@ describe('a pipeline over the plain way', () => {
     { maxLength: 40 },
   );
 
-  /** What happens between two chunks, and to plain requests: numbers that choose. */
+  /**
+   * Runs a pipeline. `choices` decide the chunking, the events between chunks, and the outcome of
+   * fast-path requests.
+   */
   async function repliesOf(
     bytes: Buffer,
     choices: readonly number[],
@@ -171,7 +176,7 @@ describe('a pipeline over the plain way', () => {
     return await client.finish();
   }
 
-  it('answers as over the other one, whatever is confirmed when', async () => {
+  it('replies as the regular path does, in any confirmation order', async () => {
     const choices = fc.array(fc.nat(10_000), { minLength: 1, maxLength: 50 });
     await fc.assert(
       fc.asyncProperty(
@@ -187,7 +192,8 @@ describe('a pipeline over the plain way', () => {
           const { session } = plain.connection;
           equal(session.commandCount, other.connection.session.commandCount);
           equal(session.lastCommand, other.connection.session.lastCommand);
-          // Some are counted when they arrive, others when they are answered: a reset divides them.
+          // Some commands are counted on arrival and others on reply, so a reset makes the counts
+          // differ.
           if (lines.some((words) => words[1] === 'RESETSTAT')) return;
           deepEqual(countsOf(plain), countsOf(other));
         },
@@ -205,10 +211,10 @@ describe('a pipeline over the plain way', () => {
   }
 });
 
-describe('the replies to plain commands', () => {
+describe('fast-path replies', () => {
   const three = command('SET', 'a', '1') + command('GET', 'a') + command('GET', 'b');
 
-  it('leave in order and in one write, as far as they are confirmed', async () => {
+  it('are sent in order and in one write, as far as they are confirmed', async () => {
     const client = new Conversation().receive(command('PING') + three + command('SET', 'c', '1'));
     await client.answer(2);
     await client.answer(1);
@@ -223,7 +229,7 @@ describe('the replies to plain commands', () => {
     equal(client.writes[2], '+OK\r\n+PONG\r\n');
   });
 
-  it('leave at the end of the turn if no other node is asked', async () => {
+  it('are sent at the end of the tick if no other node is contacted', async () => {
     const client = new Conversation({ inFlightMax: 8 });
     client.plain.isFinal = () => true;
     client.receive(command('GET', 'b').repeat(12));
@@ -233,7 +239,7 @@ describe('the replies to plain commands', () => {
     deepEqual(client.writes, ['$-1\r\n'.repeat(12)]);
   });
 
-  it('are those of the other way where the store corrects them', async () => {
+  it('match the regular path if the store corrects them', async () => {
     const client = new Conversation().receive(three + command('SET', 'c', '2'));
     const tooFew = { needed: 2, got: 1 };
     await client.answer(1, { kind: 'no-answer', ...tooFew });
@@ -249,7 +255,7 @@ describe('the replies to plain commands', () => {
     equal(client.connection.session.lastReceipt, undefined);
   });
 
-  it('may be large, and stop the connection when there are many', async () => {
+  it('may be large, and pause the connection if there are many', async () => {
     const limits = { outputBytesMax: 16 * 64 * 1024 };
     const client = new Conversation(limits);
     const value = 'v'.repeat(40_000);
@@ -278,7 +284,7 @@ describe('the replies to plain commands', () => {
     equal(broken.sent, '');
   });
 
-  it('do not wait for another command between them, which keeps its place', async () => {
+  it('do not wait for a regular command between them, which keeps its position', async () => {
     const sets = command('SET', 'a', '1') + command('SET', 'b', '2');
     const client = new Conversation().receive(sets + command('EXISTS', 'c') + sets);
     equal(client.plain.unanswered.length, 5);

@@ -1,18 +1,19 @@
-// The way of `GET key`, `SET key value`, perhaps with a time to live, and SETEX through a
-// connection, of the same with KV.GET and KV.PUT, and of DEL and UNLINK with one key. Most requests
-// are of this form, so they cost no object, no view of the received bytes and no promise each:
+// The fast path of a connection: `GET key`, `SET key value` (optionally with a TTL), SETEX, the
+// corresponding KV.GET and KV.PUT, and DEL and UNLINK with one key. Most requests have this form,
+// so they allocate no object, no view of the received bytes and no promise:
 //
 //   parser ──► store.plain ──► expected reply ──confirmed──► writer
 //
-// The reply is encoded at once from what this node has, and waits until the store has confirmed it
-// or said what it is instead. Replies leave in the order of the commands. Those to KV.GET and
-// KV.PUT end with a receipt, which is added when they leave.
+// The reply is encoded immediately from the local replica, and held until the store confirms or
+// corrects it. Replies are sent in command order. Replies to KV.GET and KV.PUT end with a receipt,
+// which is appended when they are sent.
 //
-// All other commands, and requests that the store declines, go through pipeline.ts, which also
-// merges the replies of both paths. A request is taken only if no unfinished command there has its
-// key, so a slow command delays neither the requests before it nor those after it.
+// All other commands, and requests that the store declines, take the regular path through
+// pipeline.ts, which also merges the replies of both paths. A request uses the fast path only if no
+// unfinished regular command has its key, so a slow command delays neither earlier nor later
+// requests.
 //
-// The store declines a key of which this node is no primary if the client may need a MOVED.
+// The store declines a key for which this node is not a primary if the client may need a MOVED.
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import type { Clock, Log } from '../../../host/host.ts';
@@ -52,7 +53,7 @@ export interface PlainCommandsParts {
   readonly server: RespServerInfo;
   readonly clock: Clock;
   readonly log: Log;
-  /** Shared by all connections. */
+  /** The receipt encoder, shared by all connections. */
   readonly receipts: ReceiptEncoder;
   readonly writer: RespWriter;
   isReady(): boolean;
@@ -62,17 +63,19 @@ export interface PlainCommandsParts {
   onProgress(): void;
 }
 
-/** Longer keys and values go the other way, which counts the memory of large commands. */
+/**
+ * Longer keys and values take the regular path, which accounts for the memory of large commands.
+ */
 const PLAIN_BYTES_MAX = 16 * 1024;
 
-/** The state of an expected reply: a sum of these. */
+/** The state of an expected reply is a sum of the following flags. */
 const OPEN = 1;
 const WRITE = 2;
 const FOUND = 4;
 const TIMED = 8;
-/** The reply is not among the encoded ones but in `#others`. */
+/** The reply is stored in `#others` instead of among the encoded replies. */
 const OTHER = 16;
-/** The command is KV.GET or KV.PUT, and the encoded reply lacks its receipt. */
+/** The command is KV.GET or KV.PUT, and the encoded reply is still missing its receipt. */
 const KV = 32;
 /** The command is SETEX. */
 const SETEX = 64;
@@ -96,7 +99,7 @@ const NAMES: Readonly<Record<PlainName, Name>> = {
   unlink: { name: 'unlink', kind: DELETE + UNLINK },
 };
 
-/** The arguments of the present command. No command keeps them, so all connections share them. */
+/** The arguments of the current command. No command retains them, so all connections share them. */
 const key = new ByteSpan();
 const value = new PlainValue();
 const otherKey = new ByteSpan();
@@ -104,7 +107,7 @@ const otherKey = new ByteSpan();
 const NO_CHUNK: Buffer = Buffer.alloc(0);
 
 interface TimedCall {
-  /** The received bytes, and where the key is in them: see argumentsAround(). */
+  /** The received chunk and the key's offset in it: see argumentsAround(). */
   readonly chunk: Buffer;
   readonly keyStart: number;
   readonly counts: CallCounts;
@@ -115,15 +118,17 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
   readonly isForwarded = false;
   readonly #parts: PlainCommandsParts;
   readonly #bytesMax: number;
-  /** The encoded replies that are expected. */
+  /** The expected replies, already encoded. */
   readonly #replies = new RespWriter();
-  /** Number of the first reply that has not been released. The arrays begin with it. */
+  /** Number of the first reply that has not been released. It is at index 0 of the arrays below. */
   #first = 0;
   #count = 0;
   readonly #states: number[] = [];
-  /** Where each reply ends in `#replies`. */
+  /** The end offset of each reply in `#replies`. */
   readonly #ends: number[] = [];
-  /** The received bytes with the key of each request, and where the key is in them. */
+  /**
+   * For each request, the received chunk that holds its key, and the key's position in that chunk.
+   */
   readonly #chunks: (Buffer | undefined)[] = [];
   readonly #keyStarts: number[] = [];
   readonly #keyLengths: number[] = [];
@@ -131,17 +136,18 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
   #open = 0;
   #openReads = 0;
   #openDeletes = 0;
-  /** Large and corrected replies, by number. */
+  /** Maps reply numbers to large and corrected replies. */
   readonly #others = new Map<number, Reply>();
-  /** Of each KV.GET and KV.PUT that is not released, in their order. */
+  /** The receipts of the unreleased KV.GET and KV.PUT replies, in order. */
   readonly #receipts: Receipt[] = [];
-  /** The present command. Mostly the next one has the same name. */
+  /** The current command. The next command usually has the same name. */
   #command = NAMES.get;
   #otherBytes = 0;
   readonly #timed = new Map<number, TimedCall>();
   /**
-   * The command that found the connection idle, while it waits for other nodes or the disk. It is
-   * timed for SLOWLOG without an allocation, so no slow command is missed unless it is pipelined.
+   * The command that arrived on an idle connection, while it waits for other nodes or the disk. It
+   * is timed for SLOWLOG without an allocation, so no slow command is missed unless it is
+   * pipelined.
    */
   readonly #leading = { answer: -1, chunk: NO_CHUNK, keyStart: 0, fromMs: 0 };
 
@@ -174,14 +180,14 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
       : this.#hasRequest(otherKey, OPEN, OPEN);
   }
 
-  /** Bytes of the replies that are not released. */
+  /** Total size of the replies that have not been released. */
   get bytes(): number {
     return this.#replies.length + this.#otherBytes;
   }
 
   /**
-   * Begins the next command if it is a plain one. `other`: it goes the way of other commands;
-   * nothing has happened.
+   * Starts the next command if it qualifies for the fast path. The result `other` means that
+   * nothing has happened and the command must take the regular path.
    */
   take(parser: RespParser): 'taken' | 'incomplete' | 'other' {
     const { session, server, isReady } = this.#parts;
@@ -198,7 +204,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     try {
       if (!this.#begin(found)) return 'other';
     } catch (thrown) {
-      // The other way answers what is wrong with the command.
+      // The regular path reports what is wrong with the command.
       if (this.#count === before) return 'other';
       throw thrown;
     }
@@ -206,7 +212,10 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     return 'taken';
   }
 
-  /** False if maybeMoved() of run-command.ts might redirect the client. */
+  /**
+   * Whether requests may be forwarded; false if run-command.ts might redirect the client with
+   * MOVED.
+   */
   get mayForward(): boolean {
     const { server, session } = this.#parts;
     if (server.redirect === 'forward' || session.isVisit) return true;
@@ -281,7 +290,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     return done === wanted;
   }
 
-  /** Number of final replies at the front, up to `max`. */
+  /** Counts the final replies at the front, up to `max`. */
   #countLeadingFinal(max: number): number {
     const states = this.#states;
     let done = 0;
@@ -292,7 +301,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
   #begin(name: PlainName): boolean {
     const { clock, session, server, store } = this.#parts;
     const isGet = name === 'get' || name === 'kv.get';
-    // The other way tells who listens what has happened to the key.
+    // Only the regular path publishes keyspace events.
     if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
     if (this.#command.name !== name) this.#command = NAMES[name];
     if (session.habit.isUndecided) session.habit.note(slotOf(key.view()), server.ownSlots);
@@ -301,7 +310,8 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     const fromMs = isTimed ? clock.monotonicMs() : 0;
     const at = this.#count;
     const { limits } = store;
-    // A delete takes effect some time after it has begun, so it overlaps no request for its key.
+    // A delete takes effect some time after it starts, so it must not overlap other requests on its
+    // key.
     if (this.#openDeletes > 0 && this.#hasRequest(key, OPEN + DELETE, OPEN + DELETE)) return false;
     const isDelete = (this.#command.kind & DELETE) !== 0;
     if (isDelete) {
@@ -311,7 +321,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     } else if (isGet) {
       if (!store.plain.get(session.keyspace, key, this)) return false;
     } else {
-      // The store may have to read again what it expects, and must not find this value then.
+      // The store may have to repeat an earlier in-flight read, which must not see this write.
       if (this.#openReads > 0 && this.#hasRequest(key, OPEN + WRITE, OPEN)) return false;
       if (limits.isOn && !limits.hasRoom(session.keyspace)) return false;
       if (!store.plain.put(session.keyspace, key, value, this)) return false;
@@ -339,7 +349,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     return true;
   }
 
-  /** Where a reply to KV.GET or KV.PUT is written, to which its receipt is added later. */
+  /** Returns the writer for a KV.GET or KV.PUT reply. The receipt is appended later. */
   #kvWriter(): RespWriter {
     this.#replies.protocol = this.#parts.session.protocol;
     return this.#replies;
@@ -435,7 +445,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     slowLog.offer(argumentsAround(chunk, keyStart, server.limits), tookMs, session);
   }
 
-  /** Keeps the receipt of the last write among the first `done` commands, for WAIT. */
+  /** Stores the receipt of the last write among the first `done` commands, for WAIT. */
   #rememberWrite(done: number): void {
     for (let at = done - 1; at >= 0; at--) {
       if (((this.#states[at] as number) & WRITE) === 0) continue;
@@ -446,7 +456,9 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     }
   }
 
-  /** Moves `done` replies, some of which are not among the encoded ones, or lack a receipt. */
+  /**
+   * Releases `done` replies one by one, because some are not encoded yet or are missing a receipt.
+   */
   #releaseSingly(done: number, writer: RespWriter): void {
     const { receipts, server, session } = this.#parts;
     let copied = 0;
@@ -496,7 +508,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
       this.#keyStarts[at] = this.#keyStarts[from] as number;
       this.#keyLengths[at] = this.#keyLengths[from] as number;
     }
-    // An idle connection does not keep the memory of its last chunk.
+    // Clear the references, so that an idle connection does not retain its last chunk.
     for (let at = left; at < this.#count; at++) {
       this.#writeReceipts[at] = undefined;
       this.#chunks[at] = undefined;
@@ -507,8 +519,8 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
 }
 
 /**
- * The arguments of the plain command whose key begins at `keyStart`. The parser has checked the
- * command, and nothing before its key contains an asterisk but its first byte.
+ * Returns the arguments of the fast-path command whose key begins at `keyStart`. The parser has
+ * validated the command, and its first byte is the only asterisk before its key.
  */
 function argumentsAround(chunk: Buffer, keyStart: number, limits: RespLimits): Buffer[] {
   const parser = new RespParser(limits);
@@ -524,7 +536,9 @@ function nameIn(state: number): { readonly name: PlainName } {
   return isWrite ? NAMES.set : NAMES.get;
 }
 
-/** Whether `wanted` is at `start`. Keys mostly differ at their ends. */
+/**
+ * Whether `wanted` is at `start`. Compares backwards, because keys usually differ at their ends.
+ */
 function isKeyAt(wanted: ByteSpan, bytes: Buffer, start: number): boolean {
   for (let i = wanted.length - 1; i >= 0; i--) {
     if (bytes[start + i] !== wanted.bytes[wanted.from + i]) return false;

@@ -6,7 +6,7 @@ import type { Redirect } from '../session/server-state.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 
-// foo: slot 12182, of the third node. bar: slot 5061, of the first, which is this one.
+// foo is in slot 12182 on the third node; bar is in slot 5061 on the first, which is this node.
 const MOVED = '-MOVED 12182 127.0.0.1:7003';
 
 function connection(redirect: Redirect): TestConnection {
@@ -22,7 +22,7 @@ async function transcript(client: TestConnection, lines: readonly (readonly [str
 }
 
 describe('a key of another node', () => {
-  it('is forwarded for a client that asked for nothing but the nodes', async () => {
+  it('is forwarded for a client that only ran CLUSTER NODES and INFO', async () => {
     const client = connection('auto');
     await client.run('CLUSTER NODES');
     await client.run('CLUSTER INFO');
@@ -54,7 +54,7 @@ describe('a key of another node', () => {
     });
   }
 
-  it("is always MOVED where the redirect is 'moved', and never across slots", async () => {
+  it("is always MOVED with redirect 'moved', but never across slots", async () => {
     await transcript(connection('moved'), [
       ['GET foo', MOVED],
       ['GET foo', MOVED],
@@ -63,7 +63,7 @@ describe('a key of another node', () => {
     ]);
   });
 
-  it("is never MOVED where the redirect is 'forward'", async () => {
+  it("is never MOVED with redirect 'forward'", async () => {
     await transcript(connection('forward'), [
       ['READONLY', '+OK'],
       ['GET foo', null],
@@ -90,7 +90,7 @@ describe('limits', () => {
   }
 });
 
-describe('what a command does to the order of others', () => {
+describe('the keys and barriers that order commands', () => {
   const cases: readonly (readonly [line: string, keys: string])[] = [
     ['GET a', 'a'],
     ['SET a 1 EX 10', 'a'],
@@ -116,7 +116,7 @@ describe('what a command does to the order of others', () => {
   });
 });
 
-it('a SELECT behind a command does not change the keyspace of the command', async () => {
+it('a later SELECT does not change the keyspace of an earlier command', async () => {
   const client = connection('auto');
   await client.run('SET a 1');
   const expired = client.run('EXPIRE a 10 NX');

@@ -1,7 +1,7 @@
-// Runs a command that was found and whose number of arguments was checked. Before its handler is
-// called, this file checks the rights of the user, looks for a MULTI or a refused SELECT before it,
-// checks the limits for keys and values, and decides about redirection, once for all commands.
-// After MULTI it only queues it.
+// Runs a command that has been looked up and whose arity has been checked. Before calling the
+// handler, this module does the checks common to all commands: user permissions, an open MULTI or
+// an earlier rejected SELECT, key and value size limits, and redirection. After MULTI it only
+// queues the command.
 
 import { type Slot, splitAddress } from '../../../base/ids.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
@@ -18,19 +18,19 @@ import { noteRefusal, type OpenTransaction } from '../session/open-transaction.t
 import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
 import type { Session } from '../session/session.ts';
 
-/** Commands that run even after MULTI. A second MULTI answers its own error, and so does WATCH. */
+/** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
-/** They run alone, and are possible within a transaction all the same. */
+/** Barrier commands that are nevertheless allowed inside a transaction. */
 const NEEDS_NO_STORE = ['hello', 'unwatch'];
-/** The most characters that an error repeats of a keyspace name. */
+/** Maximum number of characters of a keyspace name that an error echoes. */
 const SHOWN_CHARACTERS_MAX = 64;
 
-/** Executes and counts a call; rejects only if the store does. */
+/** Executes and counts a call. The result rejects only if the store does. */
 export function runCommand(command: Command, call: Call): Reply | Promise<Reply> {
   const { server, session } = call;
   const pauseEnd = server.diagnostics.pauseOf(command, session);
   if (pauseEnd !== undefined) {
-    // Whoever has gone meanwhile would listen for ever.
+    // Skip the command if the client has disconnected meanwhile, or a subscription would never end.
     return pauseEnd.then(() => (session.isOver ? null : runCommand(command, call)));
   }
   if (session.habit.isUndecided) {
@@ -49,7 +49,7 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
   return runRecorded(command, isTracked ? { ...call, isTracked } : call, 'client');
 }
 
-/** Runs a write when eviction has made room for it, or refuses it. */
+/** Runs a write once eviction has made room for it, or rejects it. */
 async function runWithRoom(command: Command, call: Call): Promise<Reply> {
   const refusal = await call.store.limits.awaitRoom(call.session.keyspace);
   if (refusal === undefined) return await runRecorded(command, call, 'client');
@@ -57,7 +57,7 @@ async function runWithRoom(command: Command, call: Call): Promise<Reply> {
   return replyOfRefusal(refusal);
 }
 
-/** An error or QUEUED; undefined if the command is to run. */
+/** Returns an error or QUEUED, or undefined if the command should run. */
 function answerWithoutRunning(command: Command, call: Call): Reply | undefined {
   const { session } = call;
   if (!session.account.mayAll) {
@@ -83,7 +83,7 @@ function answerWithoutRunning(command: Command, call: Call): Reply | undefined {
   return tooLong(command, call, keys) ?? maybeMoved(call, keys);
 }
 
-/** Keeps a command for EXEC, or refuses it, and then EXEC carries out none. */
+/** Queues a command for EXEC, or rejects it, in which case EXEC executes nothing. */
 function queue(command: Command, call: Call, transaction: OpenTransaction): Reply {
   const keys = keysOf(command, call.args);
   const refused =
@@ -97,7 +97,9 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
   return refused;
 }
 
-/** Commands that no staged store can serve: they need all keys, or the names of writes. */
+/**
+ * Whether a command cannot run on a staged store, because it needs all keys or the dots of writes.
+ */
 export function needsRealStore(command: Command): boolean {
   const { name } = command;
   return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
@@ -114,8 +116,9 @@ function refusedInTransaction(command: Command): Reply | undefined {
 }
 
 /**
- * Refuses commands that follow a refused SELECT. Clients send further commands before they read the
- * error, and scripts may not read it at all. They were not meant for the previous keyspace.
+ * Rejects commands that follow a failed SELECT, because they were not meant for the previous
+ * keyspace. Clients send further commands before they read the error, and scripts may not read it
+ * at all.
  */
 function refusedSelect(command: Command, { refusedKeyspace }: Session): Reply | undefined {
   if (refusedKeyspace === undefined) return undefined;
@@ -126,7 +129,9 @@ function refusedSelect(command: Command, { refusedKeyspace }: Session): Reply | 
   return error(`ERR ${why}: SELECT a keyspace that exists [NO_SUCH_KEYSPACE]`);
 }
 
-/** In RESP2 a client could not tell other replies from the messages of its channels. */
+/**
+ * Rejects most commands of a RESP2 subscriber, which could not tell their replies from messages.
+ */
 function refusedWhileListening({ name }: Command, session: Session): Reply | undefined {
   if (!isListening(session) || /^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)) {
     return undefined;
@@ -170,19 +175,19 @@ const REMEMBERED_MAX = 16_384;
 const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot");
 
 /**
- * The redirection that answers this call; undefined if this node executes it.
+ * Returns the redirection for this call, or undefined if this node executes it.
  *
- * A plain client gets its answer from any node, because the store forwards the request. A client
- * that routes by slots gets MOVED, so that it corrects its slot map, but only once for each slot
- * and target: if it continues to ask this node, forwarding is better than a loop of redirections. A
- * slot gets a new target by a new epoch or when its node goes down.
+ * A non-cluster client gets its reply from any node, because the store forwards the request. A
+ * client that routes by slots gets MOVED, so that it corrects its slot map, but only once for each
+ * slot and target: if it keeps sending to this node, forwarding is better than a redirection loop.
+ * A slot gets a new target with a new epoch or when its node goes down.
  *
  * With `redirect: 'moved'` the answer is always MOVED, as in Redis Cluster; with `'forward'` never.
  * Clients that route by slots without saying so get it only when slots have moved
  * (cluster-client-detection.ts).
  *
- * Keys of several slots are forwarded, because no single node would be right; only `'moved'`
- * answers CROSSSLOT, as Redis does.
+ * Commands with keys in several slots are forwarded, because no single node would be right. Only
+ * `'moved'` replies CROSSSLOT, as Redis does.
  */
 export function maybeMoved(call: Call, keys: readonly Buffer[]): Reply | undefined {
   const { session, store, server } = call;

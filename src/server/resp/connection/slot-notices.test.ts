@@ -7,7 +7,7 @@ import { TestConnection } from '../test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 import { SlotNotices } from './slot-notices.ts';
 
-/** A connection that has sent `line`, with the notices that it gets. */
+/** Opens a connection, sends `line`, and collects the notices that the connection receives. */
 async function listener(store: TestStore, line: string) {
   const connection = new TestConnection(store);
   const { session } = connection;
@@ -22,7 +22,7 @@ const ON = 'CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip';
 const WAITING = 'CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none';
 const [self, next, last] = TEST_MEMBERS.map(({ clientAddress }) => clientAddress);
 
-test('clients that want it hear which slots this node has given up, and to whom', async () => {
+test('subscribed clients are notified of the slots that moved and their new owner', async () => {
   const store = new TestStore();
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
@@ -38,7 +38,7 @@ test('clients that want it hear which slots this node has given up, and to whom'
   equal(notices.follow(), false, 'it is said once');
 });
 
-test('a node that stops gives up all slots, with numbers that no other notice has', async () => {
+test('a stopping node gives up all slots, with unique notice numbers', async () => {
   const store = new TestStore();
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
@@ -67,7 +67,7 @@ test('a node that stops gives up all slots, with numbers that no other notice ha
   equal(notices.leave(), false, 'there is no other node');
 });
 
-test('of a dead node one of the others tells, once', async () => {
+test('exactly one live node reports a dead node, once', async () => {
   const store = new TestStore();
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
@@ -92,7 +92,7 @@ test('of a dead node one of the others tells, once', async () => {
   deepEqual(notices.followDeaths(), []);
 });
 
-test('who reconnects is told so, unless the connection knows what would be lost', async () => {
+test('a client is asked to reconnect unless its connection state would be lost', async () => {
   const store = new TestStore();
   const notices = new SlotNotices(store);
   const plain = await listener(store, WAITING);

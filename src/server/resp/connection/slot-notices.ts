@@ -1,13 +1,13 @@
-// Tells clients that want to know it (CLIENT MAINT_NOTIFICATIONS) when they should ask other nodes.
-// They finish what is under way here and go on there, without an error. A connection that is closed
-// instead may lose a request which the client sends at that moment.
+// Notifies clients that asked for it (CLIENT MAINT_NOTIFICATIONS) when they should switch to other
+// nodes. They finish their in-flight requests here and continue there without an error. Closing the
+// connection instead could lose a request that the client sends at that moment.
 //
 //   SMIGRATED number [[this node, other node, "0-99,200"], …]    slots that this node has given up
 //   SMIGRATED number [[dead node, other node, "0-99,200"], …]    slots that others have taken over
 //   MOVING number 0 null                                         connect to the same address again
 //
-// Clients ignore a number that they have seen, from whatever node. So it is made of the time and of
-// the place of this node in the list of members.
+// Clients ignore a notice number that they have already seen from any node. So the number combines
+// the time with this node's index in the member list.
 
 import { joinAddress, type NodeId, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { ClusterStatus, MemberStatus, OwnedRange, Store } from '../../../node/store.ts';
@@ -15,11 +15,11 @@ import { clientEndpoint } from '../commands/cluster-commands.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Session } from '../session/session.ts';
 
-/** Larger than the number of nodes in a cluster. */
+/** An upper bound on the number of nodes in a cluster. */
 const NODES = 1_024;
 /**
- * When a node comes back, others give it slots at the same time. node-redis errs when a second one
- * names a node to which it is just connecting, so the nodes speak in turns, by their common time.
+ * When a node returns, several nodes hand it slots at the same time. node-redis fails if a second
+ * notice names a node to which it is still connecting, so nodes take turns, based on cluster time.
  */
 const TURN_MS = 1_000;
 const TURNS = 5;
@@ -30,29 +30,32 @@ interface Move {
   readonly number: number;
   readonly status: ClusterStatus;
   readonly from: NodeId;
-  /** The slots that each node has got, as text. */
+  /** Maps each receiving node to its new slot ranges, as text. */
   readonly slots: ReadonlyMap<NodeId, readonly string[]>;
 }
 
 export class SlotNotices {
   readonly #store: Store;
   #tag = '';
-  /** The slots for which clients ask this node. */
+  /** The slots for which clients contact this node. */
   #own: readonly OwnedRange[] = [];
-  /** Of this node in the list of members. */
+  /** This node's index in the member list. */
   #place = 0;
   #lastMove: Move | undefined;
-  /** The time in the last number: each notice has another one. */
+  /** The time used in the last notice number. Each notice uses a different time. */
   #toldMs = 0;
   #tagOfAll = '';
-  /** The whole ring as it was when this node last looked for dead ones. */
+  /** The whole ring at the time of the last check for dead nodes. */
   #all: readonly OwnedRange[] = [];
 
   constructor(store: Store) {
     this.#store = store;
   }
 
-  /** Milliseconds until this node may tell what it has given up. */
+  /**
+   * Returns the milliseconds until this node's next turn to announce the slots that it has given
+   * up.
+   */
   untilTurnMs(): number {
     const roundMs = TURNS * TURN_MS;
     const ownMs = (this.#place % TURNS) * TURN_MS;
@@ -72,8 +75,9 @@ export class SlotNotices {
   }
 
   /**
-   * The nodes that have died since the last call, if it is this one that tells of them: the first
-   * live member of a majority that is in one data center. A client of several nodes hears it once.
+   * Returns the nodes that have died since the last call, if this node is responsible for
+   * announcing them: it is the first live member, a majority is alive, and the cluster has one data
+   * center. A client of several nodes is thus notified once.
    */
   followDeaths(): NodeId[] {
     const tag = this.#store.cluster.ownersTag();
@@ -91,14 +95,18 @@ export class SlotNotices {
     return members.filter(isDead).map(({ id }) => id);
   }
 
-  /** Gives up every slot of a dead node in its name; false if nobody has taken one over. */
+  /**
+   * Prepares a notice that gives up all slots on behalf of a dead node. Returns false if no node
+   * has taken any over.
+   */
   bury(dead: NodeId): boolean {
     const status = this.#store.cluster.status();
     return this.#giveUp(status, ALL_SLOTS, status.owners, dead);
   }
 
   /**
-   * Gives up every slot that some client may believe to be here; false if there is no other node.
+   * Prepares a notice that gives up every slot that a client may believe to be here. Returns false
+   * if there is no other node.
    */
   leave(): boolean {
     return this.#giveUp(
@@ -130,7 +138,7 @@ export class SlotNotices {
     return true;
   }
 
-  /** Says which slots were given up last, to a client that asks others then. */
+  /** Sends the latest slot migration notice to a client that switches nodes on such notices. */
   tellOfMove(session: Session): void {
     if (this.#lastMove === undefined || session.notices?.how !== 'asks-others') return;
     const { from, number, slots, status } = this.#lastMove;
@@ -147,8 +155,8 @@ export class SlotNotices {
   }
 
   /**
-   * Has the client connect to the same address again. That one may have lost what this connection
-   * knows, so a connection that knows something is closed instead.
+   * Asks the client to reconnect to the same address. A new connection would lose this connection's
+   * state, so a connection with state gets no notice and is closed instead.
    */
   tellToReconnect(session: Session): void {
     const { keyspace, listening, notices, tracking, watched } = session;

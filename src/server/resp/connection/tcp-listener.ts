@@ -27,8 +27,8 @@ const SOCKET_OPTIONS = {
 };
 
 /**
- * `guard` may put TLS in front of the connections. The returned function rejects with PORT_IN_USE,
- * or with BAD_OPTION if this machine does not have the address.
+ * Returns a TCP `Listen` function. `guard` may put TLS in front of the connections. The function
+ * rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local to this machine.
  */
 export function tcpListener(log: Log, guard?: (server: Server) => void): Listen {
   return async (address, accept) => {

@@ -1,21 +1,21 @@
 // Merges the reports of all replicas about one write into one invalidation, for BCAST clients.
 //
-// Such a client may read through other connections and nodes at any time. If it were told only when
-// the first replica changes, it could read the old value from the others and keep that for ever. So
-// every report is followed by an invalidation, and the invalidation waits briefly for the reports
-// of the remaining replicas. A report that comes later causes another invalidation.
+// A BCAST client may read through other connections and nodes at any time. If it were notified only
+// when the first replica changes, it could read the old value from the others and cache it forever.
+// So every report is followed by an invalidation, and the invalidation waits briefly for the
+// reports of the remaining replicas. A late report causes another invalidation.
 
 import type { Clock, Timer } from '../../../host/host.ts';
 
-/** How long a write waits for a replica that is slow, down or in another data center. */
+/** How long an invalidation waits for a replica that is slow, down or in another data center. */
 const WRITE_WAIT_MS = 20;
-/** Each replica looks for expired keys every 100 ms, at moments of its own. */
+/** The wait for an expiry is longer, because each replica independently checks every 100 ms. */
 const EXPIRY_WAIT_MS = 150;
 
 export interface KeyChange {
   /** The keyspace and the key. */
   readonly name: string;
-  /** Identifies the write, equally on all replicas. */
+  /** The id of the write, which is the same on all replicas. */
   readonly write: string;
 }
 
@@ -34,7 +34,7 @@ export class ChangeMerger {
     this.#invalidate = invalidate;
   }
 
-  /** Adds the report of one replica of `replicas`. */
+  /** Adds the report of one replica; `replicas` is the number of reports expected. */
   add(change: KeyChange, replicas: number, isExpiry: boolean): void {
     const id = `${change.write} ${change.name}`;
     const finish = () => {

@@ -22,9 +22,9 @@ const buffers = (names: readonly string[]) => names.map((name) => Buffer.from(na
 
 interface Case {
   readonly scope: Scope;
-  /** What another connection has subscribed to. */
+  /** The subscriptions of another connection. */
   readonly others: readonly string[];
-  /** The last name exceeds the limit. */
+  /** The names to subscribe to; the last one exceeds the limit. */
   readonly names: readonly string[];
   readonly message: RegExp;
 }
@@ -80,14 +80,14 @@ for (const [limit, { scope, others, names, message }] of Object.entries(CASES)) 
   });
 }
 
-test('the name of a channel has room for the keyspace events of the longest key', () => {
+test('channel names are long enough for the keyspace events of the longest key', () => {
   const name = `__keyspace@255__:${long('k', 16 * 1024)}`;
   equal(new Channels().join(newListener(), 'channels', Buffer.from(name)), true);
   const tooLong = Buffer.alloc(CHANNEL_BYTES_MAX + 1);
   throws(() => new Channels().join(newListener(), 'channels', tooLong), /the maximum is 17408/);
 });
 
-test('after any history, a message reaches its subscribers and all room comes back', () => {
+test('after any history, a message reaches its subscribers and all quota is released', () => {
   const step = fc.record({
     isJoin: fc.boolean(),
     client: fc.nat(2),

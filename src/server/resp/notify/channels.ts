@@ -2,7 +2,7 @@
 // bytes. Sharded channels (SSUBSCRIBE) are a separate set of names.
 //
 // A message is compared with every pattern, and neither a message from another node nor a keyspace
-// event can be refused. So the work of one message is bounded when a pattern is subscribed to.
+// event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
@@ -11,9 +11,9 @@ import type { Reply } from '../protocol/reply.ts';
 
 export type Scope = 'channels' | 'patterns' | 'shardChannels';
 
-/** A connection, as far as channels are concerned. */
+/** The pub/sub view of a connection. */
 export interface Listener {
-  /** Undefined until it listens to something for the first time. */
+  /** The connection's subscriptions; undefined until it subscribes for the first time. */
   listening: Listening | undefined;
   /** Sends a message between two replies. */
   push(message: readonly Reply[]): void;
@@ -30,32 +30,36 @@ interface Usage {
 export interface SubscriptionLimits {
   readonly connection: Readonly<Usage>;
   readonly node: Readonly<Usage>;
-  /** Distinct patterns on this node. */
+  /** Limits for the distinct patterns on this node. */
   readonly patterns: Readonly<Usage>;
-  /** Maximum sum of Glob.stepsPerByte over these patterns. */
+  /** Maximum sum of Glob.stepsPerByte over the distinct patterns. */
   readonly stepsPerByteMax: number;
 }
 
 const MIB = 1024 * 1024;
-/** The heap that a subscription takes beside its name, rounded up. */
+/** Heap used by a subscription in addition to its name, rounded up. */
 const SUBSCRIPTION_BYTES = 160;
-/** Enough for the keyspace events of the longest key. */
+/** Maximum length of a channel name; enough for the keyspace events of the longest key. */
 export const CHANNEL_BYTES_MAX = 17 * 1024;
 
 export const DEFAULT_SUBSCRIPTION_LIMITS: SubscriptionLimits = {
   connection: { count: 100_000, bytes: 8 * MIB },
-  // All names fit into one frame, in which another node receives them for PUBSUB CHANNELS.
+  // All names must fit into the single frame in which another node receives them for PUBSUB
+  // CHANNELS.
   node: {
     count: Math.floor(fitToHeap(500_000 * SUBSCRIPTION_BYTES) / SUBSCRIPTION_BYTES),
     bytes: 16 * MIB,
   },
-  // A message takes a millisecond or two to pass so many patterns.
+  // Matching a message against this many patterns takes a millisecond or two.
   patterns: { count: 25_000, bytes: MIB },
-  // The longest channel name then takes 35 million steps, and a usual one 100,000.
+  // With this limit the longest channel name takes 35 million steps, and a typical name 100,000.
   stepsPerByteMax: 2_000,
 };
 
-/** Most names have a single subscriber, and a Set would double their memory. */
+/**
+ * A single subscriber is stored directly, because most names have one and a Set would double their
+ * memory.
+ */
 type Subscribers = Listener | Set<Listener>;
 
 interface Pattern {
@@ -73,9 +77,11 @@ export class Channels {
     patterns: new Map(),
     shardChannels: new Map(),
   };
-  /** Invariant: it has the same keys as `#subscribers.patterns`. */
+  /** The compiled patterns. Invariant: has the same keys as `#subscribers.patterns`. */
   readonly #patterns = new Map<string, Pattern>();
-  /** Invariant: every count is above 0, and they add up to `#nodeUsage`. */
+  /**
+   * The usage of each listener. Invariant: every count is above 0, and they add up to `#nodeUsage`.
+   */
   readonly #usages = new Map<Listener, Usage>();
   readonly #nodeUsage: Usage = { count: 0, bytes: 0 };
   readonly #patternUsage: Usage = { count: 0, bytes: 0 };
@@ -102,7 +108,10 @@ export class Channels {
     }
   }
 
-  /** Returns whether the subscription is new. Throws VALUE_TOO_LARGE, and then changes nothing. */
+  /**
+   * Subscribes and returns whether the subscription is new. Throws VALUE_TOO_LARGE without changing
+   * anything.
+   */
   join(listener: Listener, scope: Scope, name: Buffer): boolean {
     checkChannelName(name);
     const key = name.toString('latin1');
@@ -136,12 +145,12 @@ export class Channels {
     }
   }
 
-  /** All listeners that have a subscription here. */
+  /** Returns all listeners that have a subscription on this node. */
   listeners(): ReadonlySet<Listener> {
     return new Set(this.#usages.keys());
   }
 
-  /** Sends a message to the subscribers on this node; returns how often it was sent. */
+  /** Sends a message to the subscribers on this node and returns the number of deliveries. */
   publish(scope: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number {
     const kind = scope === 'channels' ? 'message' : 'smessage';
     let count = this.#send(scope, channel.toString('latin1'), [kind, channel, message]);
@@ -151,7 +160,7 @@ export class Channels {
     return count;
   }
 
-  /** How often publish() would send a message. */
+  /** Returns the number of deliveries that publish() would make. */
   reach(scope: 'channels' | 'shardChannels', channel: Buffer): number {
     let count = this.count(scope, channel);
     for (const { name } of this.#matchingPatterns(scope, channel)) {
@@ -160,17 +169,17 @@ export class Channels {
     return count;
   }
 
-  /** The names that have a subscriber, as latin1 strings. */
+  /** Returns the names that have a subscriber, as latin1 strings. */
   names(scope: Scope): string[] {
     return [...this.#subscribers[scope].keys()];
   }
 
-  /** The number of names that have a subscriber. */
+  /** Returns the number of names that have a subscriber. */
   size(scope: Scope): number {
     return this.#subscribers[scope].size;
   }
 
-  /** The number of subscribers of this name. */
+  /** Returns the number of subscribers of this name. */
   count(scope: Scope, name: Buffer): number {
     const subscribers = this.#subscribers[scope].get(name.toString('latin1'));
     return subscribers instanceof Set ? subscribers.size : Number(subscribers !== undefined);
@@ -243,7 +252,9 @@ export function checkChannelName({ length }: Buffer): void {
   throw new KvorumError('VALUE_TOO_LARGE', message, 'Use a shorter name.');
 }
 
-/** The number that Redis gives in its replies to SUBSCRIBE and the related commands. */
+/**
+ * Returns the subscription count that Redis reports in replies to SUBSCRIBE and related commands.
+ */
 export function countOf({ listening }: Listener, scope: Scope): number {
   if (listening === undefined) return 0;
   const { channels, patterns, shardChannels } = listening;

@@ -1,6 +1,6 @@
-// Which events of keys are published: the letters of Redis' parameter notify-keyspace-events.
+// The classes of keyspace events to publish: the letters of Redis' notify-keyspace-events.
 
-/** The events that commands here bring about, each with the letter of its class. */
+/** Maps each event that Kvorum's commands can cause to the letter of its class. */
 const CLASS_OF = {
   set: '$',
   append: '$',
@@ -23,12 +23,15 @@ const CLASS_OF = {
 
 export type EventName = keyof typeof CLASS_OF;
 
-/** In the order in which Redis answers them. Lists, sets and their like have no commands here. */
+/** All class letters in the order in which Redis prints them. Kvorum has no list or set events. */
 const LETTERS = 'g$lshzxetdnKEm';
-/** What `A` stands for. */
+/** The classes that `A` stands for. */
 const ALL = 'g$lshzxetd';
 
-/** The letters in the usual order; undefined if `text` has another one. */
+/**
+ * Normalizes class letters to the canonical order. Returns undefined if `text` has an invalid
+ * letter.
+ */
 export function eventClassesIn(text: string): string | undefined {
   const given = new Set(text.replaceAll('A', ALL));
   if ([...given].some((letter) => !LETTERS.includes(letter))) return undefined;

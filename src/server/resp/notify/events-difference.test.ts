@@ -1,5 +1,5 @@
-// Sends the commands of testdata/ to redis-server and to our server, and compares what each tells
-// who listens to the events of keys.
+// Sends the commands of testdata/ to redis-server and to our server, and compares the keyspace
+// events that each publishes.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -39,7 +39,7 @@ after(async () => {
   await kvorum.close();
 });
 
-/** A connection that sends lines, and collects what it hears. */
+/** A connection that sends lines and collects what it receives. */
 class Line {
   readonly #socket: Socket;
   #heard = '';
@@ -57,7 +57,7 @@ class Line {
     this.#socket.write(`${line}\r\n`);
   }
 
-  /** What has been heard up to `word`. */
+  /** Waits for `word` and returns everything received before it. */
   async until(word: string): Promise<string> {
     while (!this.#heard.includes(word)) {
       await new Promise<void>((resolve) => {
@@ -77,7 +77,7 @@ class Line {
 
 const EVENT = /__(keyspace|keyevent)@(\d+)__:(.*)\r\n.*\r\n(.*)/g;
 
-/** The events that each line brings about, such as `set k`. */
+/** Returns the events that each line causes, such as `set k`. */
 async function eventsOf(port: number, classes: string, lines: readonly string[]) {
   const speaker = new Line(port);
   const listener = new Line(port);
@@ -95,7 +95,7 @@ async function eventsOf(port: number, classes: string, lines: readonly string[])
     speaker.say(`PUBLISH __keys end${place}.`);
     const heard = (await listener.until(`end${place}.`)).matchAll(EVENT);
     const all = [...heard].map((each) => each.slice(1).join(' '));
-    // Redis notices an expired key when it is read; here the node that leads it tells of it.
+    // Ignore expiry events: Redis emits them when a key is read, but Kvorum from the key's leader.
     const events = all.filter((event) => !event.includes('expired'));
     // The keys of one command are written in no particular order.
     lists.push({ line, events: line.startsWith('MSET') ? events.sort() : events });

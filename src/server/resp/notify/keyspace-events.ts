@@ -1,9 +1,9 @@
-// Tells on channels what commands have done to keys, as Redis does:
+// Publishes keyspace notifications for the changes that commands make, as Redis does:
 //
 //   __keyspace@0__:mykey   set            __keyevent@0__:set   mykey
 //
-// The node that a client has asked tells it once the write is acknowledged, to all who listen on
-// any node. What it has to say to the other nodes in one turn of the event loop is one message.
+// The node that received the command publishes the event once the write is acknowledged, to
+// subscribers on all nodes. The events of one event-loop tick go to the other nodes in one message.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { TurnEnd } from '../../../base/turn-end.ts';
@@ -13,16 +13,18 @@ import type { Channels } from './channels.ts';
 import { type EventName, isEventIn } from './event-classes.ts';
 import { encodeQuestion, type Said } from './server-questions.ts';
 
-/** Where commands tell what they do. */
+/** The destination of the keyspace events that commands emit. */
 export interface EventSink {
-  /** Nothing is told while this is false, so that writes need not look further. */
+  /** Whether any events are enabled. While this is false, writes can skip all event handling. */
   readonly isOn: boolean;
-  /** Whether this event is wanted. */
+  /** Whether this event is enabled. */
   wants(event: EventName): boolean;
   tell(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void;
 }
 
-/** What is sent to other nodes before the turn ends, so that a message does not grow too large. */
+/**
+ * Pending events are sent to other nodes early, before the tick ends, when they reach this size.
+ */
 const MESSAGE_BYTES = 64 * 1024;
 
 export class KeyspaceEvents implements EventSink {
@@ -64,7 +66,7 @@ export class KeyspaceEvents implements EventSink {
 
   tell(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void {
     if (!this.wants(event)) return;
-    // The key is a view of what has arrived, which is used again.
+    // Copy the key, because it is a view of a receive buffer that is reused.
     const kept = Buffer.from(key);
     const name = Buffer.from(event);
     if (this.#classes.includes('K')) {
@@ -91,7 +93,7 @@ export class KeyspaceEvents implements EventSink {
   }
 }
 
-/** Keeps what the commands of a transaction tell until it is written. */
+/** Buffers the events of a transaction's commands until the transaction has committed. */
 export class HeldEvents implements EventSink {
   readonly #sink: EventSink;
   readonly #held: Parameters<EventSink['tell']>[] = [];
@@ -121,14 +123,14 @@ export interface WrittenKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
   readonly change: Change;
-  /** What the command calls a put, if it is not `set`. */
+  /** The event name for a put, if it is not `set`. */
   readonly as?: EventName | undefined;
 }
 
-/** Tells of a write that was acknowledged. */
+/** Publishes the events for an acknowledged write. */
 export function tellWrite(sink: EventSink, written: WrittenKey, { previous }: WriteOk): void {
   const { keyspace, key, change, as } = written;
-  // RENAME, COPY and RESTORE put a value in the place of another, which is gone.
+  // RENAME, COPY and RESTORE replace any previous value, so their target always counts as new.
   const isNew = (previous === undefined || as !== undefined) && !isRemoval(change);
   for (const each of change.kind === 'put-all' ? [key, ...keysOf(change)] : [key]) {
     if (isNew) sink.tell('new', keyspace, each);

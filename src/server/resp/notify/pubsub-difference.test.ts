@@ -1,4 +1,4 @@
-// Sends the same conversations about channels to our server and to redis-server, byte for byte.
+// Sends the same pub/sub conversations to our server and to redis-server, and compares the bytes.
 
 import assert from 'node:assert/strict';
 import { connect, type Socket } from 'node:net';
@@ -9,7 +9,10 @@ import { TestRedisServer } from '../commands/test-redis-server.ts';
 import type { RespServer } from '../resp-server.ts';
 import { startTestServer } from '../test-resp-server.ts';
 
-/** Each line is sent when the answer to the one before has come. `2>` is another connection. */
+/**
+ * Each line is sent once the reply to the previous line has arrived. `2>` marks a second
+ * connection.
+ */
 const CONVERSATIONS: readonly (readonly string[])[] = [
   ['SUBSCRIBE a b a', '2> PUBLISH a hi', 'PING', 'PING x', 'GET a', 'UNSUBSCRIBE a c', 'PING'],
   ['PSUBSCRIBE a* ?c', 'SUBSCRIBE ab', '2> PUBLISH ab hi', '2> PUBSUB NUMPAT', 'PUNSUBSCRIBE a*'],
@@ -69,7 +72,7 @@ class Talk {
   }
 }
 
-/** What both connections hear, after each line. */
+/** Returns what both connections receive after each line. */
 async function heardFrom(port: number, hello: string, lines: readonly string[]): Promise<string[]> {
   const talks = [new Talk(port), new Talk(port)] as const;
   const [first, second] = talks;

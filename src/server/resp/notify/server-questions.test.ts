@@ -42,7 +42,7 @@ const QUESTIONS: readonly Question[] = [
   { kind: 'notify', classes: 'KEA' },
 ];
 
-it('a message is delivered for each channel and pattern that it fits', () => {
+it('a message is delivered for each channel and pattern that it matches', () => {
   const [asked, ear] = listening(['channels', news], ['patterns', Buffer.from('n*')]);
   const answer = answerQuestion(asked, encodeQuestion(QUESTIONS[0] as Question));
   assert.deepEqual(sumOf([5], [answer]), [7]);
@@ -62,7 +62,7 @@ it('counts are added up, and names are collected', () => {
   assert.deepEqual([...allNames(['news'], [ask(3), ask(3)])], [news, other, other]);
 });
 
-it('events are heard, and all nodes tell the same ones', () => {
+it('events are delivered, and the event classes are shared between nodes', () => {
   const [asked, ear] = listening(['channels', news]);
   const changed: string[] = [];
   const settings = { set: (...words: string[]) => changed.push(...words) };
@@ -73,7 +73,7 @@ it('events are heard, and all nodes tell the same ones', () => {
   assert.deepEqual(changed, ['notify-keyspace-events', 'AKE']);
 });
 
-it('a malformed question is refused', () => {
+it('a malformed request is rejected', () => {
   const samples = QUESTIONS.map((question) => Buffer.from(encodeQuestion(question)));
   const property = fc.property(mutants(samples), (question) => {
     const [asked] = listening(['channels', news]);

@@ -1,5 +1,5 @@
-// What the Redis servers of the nodes ask each other about channels. It travels in `ask-server` and
-// `server-says` (docs/wire-protocol.md).
+// The pub/sub requests that the Redis servers of the nodes send each other. They travel in
+// `ask-server` and `server-says` messages (docs/wire-protocol.md).
 //
 //   u8 kind │ u8 scope: 0 channels, 1 patterns, 2 sharded channels
 //   0 publish  bytes channel │ bytes message     → varint: how often it was delivered
@@ -37,7 +37,7 @@ export type Question =
   | { readonly kind: 'events'; readonly said: readonly Said[] }
   | { readonly kind: 'notify'; readonly classes: string };
 
-/** What questions of other nodes are about. */
+/** The server state that requests from other nodes access. */
 export interface Asked {
   readonly channels: Channels;
   readonly settings: { set(name: 'notify-keyspace-events', classes: string): void };
@@ -58,7 +58,10 @@ export function encodeQuestion(question: Question): Buffer {
   return w.view();
 }
 
-/** Answers for the clients of this node. Throws BAD_BYTES. */
+/**
+ * Handles a pub/sub or tracking request from another node and returns the response. Throws
+ * BAD_BYTES.
+ */
 export function answerQuestion({ channels, settings, tracking }: Asked, question: Buffer): Buffer {
   const r = new ByteReader(question);
   const number = r.u8();
@@ -88,7 +91,7 @@ function writeSaid(w: ByteWriter, { channel, message }: Said): void {
   w.bytes(message);
 }
 
-/** The sums of the numbers in each answer, place by place. */
+/** Adds the numbers in each response to the local numbers, element by element. */
 export function sumOf(own: readonly number[], answers: readonly Buffer[]): number[] {
   const sums = [...own];
   for (const answer of answers) {
@@ -100,7 +103,7 @@ export function sumOf(own: readonly number[], answers: readonly Buffer[]): numbe
   return sums;
 }
 
-/** Yields this node's names, which are latin1 strings, and then those of each answer. */
+/** Yields this node's names, which are latin1 strings, and then the names in each response. */
 export function* allNames(own: readonly string[], answers: readonly Buffer[]): Generator<Buffer> {
   for (const name of own) yield Buffer.from(name, 'latin1');
   for (const answer of answers) yield* readNames(new ByteReader(answer));

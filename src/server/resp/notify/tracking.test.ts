@@ -17,7 +17,7 @@ const TRACKER = {
   ...{ isBroken: false, hasNothing: false, known: new Map() },
 };
 
-/** A node on which the test says what has changed. */
+/** A server link through which the test injects changes. */
 class TestLink extends ServerLink {
   changed: ((change: CopyChange | undefined) => void) | undefined;
 
@@ -26,7 +26,7 @@ class TestLink extends ServerLink {
   }
 }
 
-test('clients that have gone are not remembered with a key that others go on reading', async () => {
+test('disconnected clients are removed from a key that others keep reading', async () => {
   const clock = nodeClock();
   const tracking = new Tracking(
     { servers: new TestLink(), keyspaces: [] },
@@ -43,7 +43,7 @@ test('clients that have gone are not remembered with a key that others go on rea
   ok(tracking.readersOf(keyspace, key) <= 4);
 });
 
-test('who hears of all keys hears each time that some may have been missed', async () => {
+test('a BCAST client is notified every time that changes may have been missed', async () => {
   const clock = nodeClock();
   const link = new TestLink();
   const tracking = new Tracking({ servers: link, keyspaces: [] }, { clock, random: nodeRandom() });
@@ -55,13 +55,13 @@ test('who hears of all keys hears each time that some may have been missed', asy
     await tracking.start(session, { ...TRACKER, prefixes, known: new Map() });
   }
   link.changed?.(undefined);
-  // The second client may have read keys with other connections in between.
+  // The second client may have read keys through other connections in between.
   link.changed?.(undefined);
   tracking.news.stop();
   deepEqual(heard, ['0 invalidate ', '1 invalidate ', '1 invalidate ']);
 });
 
-test('past the limit for keys, clients forget those that were read first', async () => {
+test('beyond the key limit, the keys that were read first are invalidated', async () => {
   const tracking = new Tracking(
     { servers: new TestLink(), keyspaces: [] },
     { clock: nodeClock(), random: nodeRandom() },

@@ -1,16 +1,17 @@
-// CLIENT TRACKING: clients that keep values themselves are told which of them are out of date.
+// CLIENT TRACKING: notifies clients that cache values when those values become stale.
 //
-// This node remembers which keys its clients have read, before it reads them. Every node that
-// changes its copy of a key says so (write-news.ts). So whatever copies a read was answered from,
-// each of them tells when it becomes a newer one, and that comes after its answer. What may have
-// been missed counts as changed.
+// This node records which keys its clients read, before it reads them. Every node that changes its
+// replica of a key reports the change (write-news.ts). So whichever replicas served a read, each of
+// them reports when it gets a newer version, and that report follows its response. Anything that
+// may have been missed counts as changed.
 //
 // A BCAST client may read through any connection, so its own reads say nothing about its cache. For
 // such clients the replicas also report the keys that expire, and change-merger.ts decides when to
-// tell.
+// send the invalidation.
 //
-// A client hears of a change after the replies to all commands that it had sent before. Otherwise
-// it could keep a value that was read earlier and arrives later.
+// A client receives an invalidation after the replies to all commands that it sent earlier.
+// Otherwise it could cache a value that was read before the change but arrives after the
+// invalidation.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { Clock, Host, Timer } from '../../../host/host.ts';
@@ -21,49 +22,51 @@ import type { Session, Tracker } from '../session/session.ts';
 import { ChangeMerger, type KeyChange } from './change-merger.ts';
 import { isExpiry, WriteNews } from './write-news.ts';
 
-/** The default of Redis (tracking-table-max-keys). */
+/** Default maximum number of tracked keys, as in Redis (tracking-table-max-keys). */
 const KEYS_MAX = 1_000_000;
-/** The memory of the table of readers. A million keys of usual length fit. */
+/** Maximum memory of the table of readers. A million keys of typical length fit. */
 const TABLE_BYTES_MAX = 256 * 1024 * 1024;
-/** A longer name counts as several in the limits for known writes. */
+/** A name longer than this counts as several entries towards the limits for known writes. */
 const USUAL_NAME_BYTES = 128;
-/** A client hears twice of a write that it has forgotten. */
+/** Maximum number of known writes per client. A forgotten write causes a duplicate invalidation. */
 const KNOWN_MAX = 10_000;
-/** Of all clients together: one takes about 250 bytes. */
+/** Maximum number of known writes of all clients together. Each takes about 250 bytes. */
 const ALL_KNOWN_MAX = 1_000_000;
-/** How often keys are looked for that have expired. */
+/** Interval between checks for expired keys. */
 const LOOK_MS = 250;
-/** Stands for a write that has no name of its own. */
+/** The id of a write that has no dot. */
 const UNKNOWN = '';
 /**
- * Who looks for the first entry of a map passes the places of all that were deleted before it. So
- * of a full map some are forgotten together.
+ * A full map is trimmed to this share of its limit. Entries are evicted in bulk because finding a
+ * Map's first entry scans past all deleted entries.
  */
 const KEPT_SHARE = 0.99;
 const CHANNEL = '__redis__:invalidate';
 
-/** The ids of connections: most keys have one reader, and some are read by all clients. */
+/**
+ * The connection ids of a key's readers. Most keys have one reader; some are read by all clients.
+ */
 type Readers = number | Set<number>;
 
 export class Tracking {
-  /** Beyond it the keys that were read first count as changed; 0: no limit. */
+  /** Maximum number of tracked keys; beyond it the oldest are invalidated. 0 means no limit. */
   keysMax = KEYS_MAX;
-  /** The same for the memory of these keys, which always has a limit. */
+  /** Maximum memory of the tracked keys; beyond it the oldest are invalidated. Always limited. */
   bytesMax = fitToHeap(TABLE_BYTES_MAX);
   readonly news: WriteNews;
   readonly #sessionOf: (id: number) => Session | undefined;
   readonly #clients = new Map<number, Session>();
-  /** Those of them that hear of all keys with some prefixes. */
+  /** The tracking clients that are in BCAST mode. */
   readonly #broadcast = new Set<Session>();
-  /** Who has read a key, by its name. */
+  /** Maps the name of each key to the clients that have read it. */
   readonly #readers = new Map<string, Readers>();
-  /** Invariant: the sum of entryBytes() over `#readers`. */
+  /** Memory of the table of readers. Invariant: the sum of entryBytes() over `#readers`. */
   #bytes = 0;
-  /** Invariant: it has only keys that are in `#readers`. */
+  /** The expiry times of tracked keys. Invariant: contains only keys that are in `#readers`. */
   readonly #ends: EndsOfKeys;
   readonly #merger: ChangeMerger;
 
-  /** `sessionOf` finds any connection of this node. */
+  /** `sessionOf` looks up any connection of this node by its id. */
   constructor(
     store: Pick<Store, 'servers' | 'keyspaces'>,
     host: Pick<Host, 'clock' | 'random'>,
@@ -89,12 +92,12 @@ export class Tracking {
     return this.#clients.size;
   }
 
-  /** How many clients have read a key, as far as they are remembered. */
+  /** Returns the number of recorded readers of a key. */
   readersOf(keyspace: KeyspaceNumber, key: Buffer): number {
     return idsOf(this.#readers.get(nameOf(keyspace, key))).length;
   }
 
-  /** Resolves when nothing that is written from then on is missed. */
+  /** Starts tracking for a session. Resolves once no later write can be missed. */
   async start(session: Session, tracker: Tracker): Promise<void> {
     session.tracking = tracker;
     this.#clients.set(session.id, session);
@@ -116,7 +119,7 @@ export class Tracking {
     this.#forgetAll();
   }
 
-  /** Call it before the key is read. */
+  /** Records that a session reads a key. Call it before the key is read. */
   reads({ id, tracking }: Session, keyspace: KeyspaceNumber, key: Buffer): void {
     if (tracking === undefined || tracking.prefixes !== undefined) return;
     const name = nameOf(keyspace, key);
@@ -143,16 +146,16 @@ export class Tracking {
     for (const each of readers) if (!this.#clients.has(each)) readers.delete(each);
   }
 
-  /** Call it with the value that was read. `leftMs`: until it expires; 0: it does not. */
+  /** Records the version that a session has read. `leftMs` is its remaining TTL, or 0 for none. */
   hasRead({ tracking }: Session, { keyspace, key, actor, counter }: CopyChange, leftMs: number) {
     if (tracking === undefined || tracking.prefixes !== undefined) return;
     const name = nameOf(keyspace, key);
     this.#know(tracking, name, writeOf(actor, counter));
-    // If the key has left the table during the read, its readers are told that it has changed.
+    // If the key left the table during the read, its readers already get an invalidation.
     if (leftMs > 0 && this.#readers.has(name)) this.#ends.add(name, leftMs);
   }
 
-  /** Remembers a write of a client that does not want to hear of it. */
+  /** Records a write by a NOLOOP client, so that the client is not notified of it. */
   wrote({ tracking }: Session, { keyspace, key, actor, counter }: CopyChange): void {
     if (tracking?.isNoLoop) this.#know(tracking, nameOf(keyspace, key), writeOf(actor, counter));
   }
@@ -164,7 +167,7 @@ export class Tracking {
       const { known, isNoLoop } = session?.tracking ?? {};
       if (session === undefined || known === undefined) return false;
       if (write !== UNKNOWN && known.get(name) === write) return true;
-      // Its own write may be under way, so who ignores those goes on to hear of others.
+      // The change may be the client's own in-flight write, so a NOLOOP client remains a reader.
       this.#tell(session, name, isNoLoop ? write : UNKNOWN);
       return isNoLoop;
     });
@@ -193,7 +196,7 @@ export class Tracking {
     this.#ends.clear();
   }
 
-  /** Tells that a key has changed, unless the client knows of that write by then. */
+  /** Sends an invalidation for a key, unless the client knows of that write by then. */
   #tell(session: Session, name: string, write: string): void {
     session.afterReplies(() => {
       const { tracking } = session;
@@ -218,13 +221,13 @@ export class Tracking {
     }
   }
 
-  /** All that clients have counts as changed. */
+  /** Invalidates all keys of all clients, because changes may have been missed. */
   #missed(): void {
     this.#forgetAll();
     for (const session of this.#clients.values()) {
       const { tracking } = session;
       if (tracking === undefined) continue;
-      // Who hears of all keys may read them with other connections.
+      // A BCAST client is always notified, because it may read keys through other connections.
       if (tracking.hasNothing && tracking.prefixes === undefined) continue;
       tracking.hasNothing = true;
       session.afterReplies(() => this.#send(session, tracking, null));
@@ -254,11 +257,11 @@ export class Tracking {
   }
 }
 
-/** When keys expire that clients have read. */
+/** Tracks when the keys that clients have read expire. */
 class EndsOfKeys {
   readonly #clock: Clock;
   readonly #ended: (name: string) => void;
-  /** The look that finds the key expired. */
+  /** Maps each key to the number of the check that will find it expired. */
   readonly #looks = new Map<string, number>();
   readonly #names = new Map<number, Set<string>>();
   #next = 0;
@@ -322,7 +325,7 @@ function isInterested({ tracking }: Session, name: string): boolean {
   return tracking?.prefixes?.some((prefix) => name.startsWith(prefix, 1)) ?? false;
 }
 
-/** Approximate memory of an entry in the table of readers. */
+/** Returns the approximate memory of an entry in the table of readers. */
 function entryBytes(name: string, readers: Readers | undefined): number {
   if (readers === undefined) return 0;
   return name.length + 64 + (typeof readers === 'number' ? 0 : 128 + 24 * readers.size);
@@ -341,7 +344,9 @@ function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
   return String.fromCharCode(keyspace) + key.toString('latin1');
 }
 
-/** Whether the reads of the next command are tracked. CLIENT CACHING speaks of one command. */
+/**
+ * Whether the reads of the next command are tracked. CLIENT CACHING applies to one command only.
+ */
 export function isNextTracked(tracker: Tracker, command: string): boolean {
   if (command === 'multi' || command.startsWith('client|')) return false;
   const { caching, choice } = tracker;

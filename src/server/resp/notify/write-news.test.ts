@@ -12,7 +12,7 @@ import { WriteNews } from './write-news.ts';
 
 type Answer = (answer: Buffer | undefined) => void;
 
-/** Some nodes, a network that may lose messages, and a clock that the test moves. */
+/** A set of nodes with a lossy network and a clock that the test advances. */
 class Net {
   nowMs = 0;
   readonly nodes: TestNode[] = [];
@@ -90,7 +90,7 @@ function answered({ news }: TestNode, question: Buffer): Buffer {
   return news.answer(r.u8(), r);
 }
 
-it('who asks hears of all writes, and nobody else is told', async () => {
+it('a watcher receives all writes, and other nodes receive none', async () => {
   const net = new Net();
   const [a, b, c] = [net.add(), net.add(), net.add()];
   equal(b.onChange, undefined);
@@ -105,7 +105,7 @@ it('who asks hears of all writes, and nobody else is told', async () => {
   deepEqual([a.heard.length, b.heard, b.onChange], [3, [], undefined]);
 });
 
-it('a lost message counts as a change of everything, within a second', async () => {
+it('a lost message invalidates everything within a second', async () => {
   const net = new Net();
   const [a, b] = [net.add(), net.add()];
   await a.news.start();
@@ -122,7 +122,7 @@ it('a lost message counts as a change of everything, within a second', async () 
   deepEqual(a.heard, ['missed', 'heard']);
 });
 
-it('while a node cannot be reached, everything counts as changed now and then', async () => {
+it('while a node is unreachable, everything is invalidated periodically', async () => {
   const net = new Net();
   const [a, b] = [net.add(), net.add()];
   await a.news.start();
@@ -139,7 +139,7 @@ it('while a node cannot be reached, everything counts as changed now and then', 
   deepEqual(a.heard.slice(5), ['heard']);
 });
 
-it('a malformed message is refused', async () => {
+it('a malformed message is rejected', async () => {
   const net = new Net();
   const [a, b] = [net.add(), net.add()];
   await a.news.start();

@@ -1,16 +1,17 @@
-// Lets a node that has clients with caches hear of every change of a copy on every node. It asks
-// the others for that, and repeats it twice a second; a node that is not asked tells nothing.
+// Lets a node with tracking clients learn of every replica change on every node. It sends the other
+// nodes a watch request and renews it twice a second; a node that is not watched reports nothing.
 //
-// Each message has a number, and each answer to the question says how many there were. Both travel
-// on one connection, in order. So the asker knows what it has missed, or that it does not know.
+// Each message is numbered, and each response to a watch request gives the number of messages so
+// far. Both travel in order on one connection. So the watcher knows whether it has missed messages,
+// or that it cannot tell.
 //
-//   5 watch    u32 who asks │ u8 expiry too     → u32 run │ varint how many messages there were
-//   6 written  u32 who tells │ u32 run │ varint number of the message
+//   5 watch    u32 watcher │ u8 expiry too      → u32 run │ varint number of messages so far
+//   6 written  u32 sender │ u32 run │ varint message number
 //              (u8 keyspace │ bytes key │ varint actor │ varint counter)*       → nothing
 //
-// A run begins when a node is asked for the first time, or again after a pause. Keyspace 255 stands
-// for all keys of all keyspaces (FLUSHDB). Actor 0 with a counter says that the copy has expired,
-// at that time. Earlier releases neither send nor read the byte that asks for this.
+// A run begins with the first watch request, or the first after a pause. Keyspace 255 stands for
+// all keys of all keyspaces (FLUSHDB). Actor 0 with a counter means that the replica expired at
+// that time. Earlier releases neither send nor read the byte that requests expiry reports.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
@@ -21,10 +22,10 @@ import type { CopyChange, ServerLink } from '../../../node/store.ts';
 export const WATCH = 5;
 export const WRITTEN = 6;
 
-/** Who hears of changes, of this node's copies and of others'. */
+/** Receives the changes of local and remote replicas. */
 export interface NewsReader {
   changed(change: CopyChange): void;
-  /** Changes may have been missed. */
+  /** Called when changes may have been missed. */
   missed(): void;
 }
 
@@ -42,11 +43,11 @@ interface Source {
 }
 
 const ASK_MS = 500;
-/** Who has not asked for so long hears nothing more, and begins anew. */
+/** A watcher that has not renewed its request for this long is dropped and must start a new run. */
 const LEASE_MS = 5_000;
 /**
- * While a node cannot be reached, others may know of writes that this one never hears of, if the
- * links between them are cut one by one.
+ * Interval between full invalidations while a node is unreachable. If links are cut one by one,
+ * other nodes may see writes that this node never learns of.
  */
 const UNSURE_MS = 10_000;
 const MESSAGE_BYTES = 64 * 1024;
@@ -62,9 +63,9 @@ export class WriteNews {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #reader: NewsReader;
-  /** By the numbers of the nodes that ask. */
+  /** The nodes that watch this node, by node number. */
   readonly #watchers = new Map<number, Watcher>();
-  /** By the numbers of the nodes that are asked. */
+  /** The nodes that this node watches, by node number. */
   readonly #sources = new Map<number, Source>();
   readonly #turnEnd: TurnEnd<void>;
   readonly #changes = new ByteWriter();
@@ -86,7 +87,10 @@ export class WriteNews {
     this.#turnEnd = new TurnEnd(clock, () => this.#send());
   }
 
-  /** Resolves when all nodes that can be reached tell what they write, and perhaps what expires. */
+  /**
+   * Starts watching. Resolves when all reachable nodes report their writes and, if wanted,
+   * expiries.
+   */
   start(wantsExpiry = false): Promise<void> {
     const isMore = wantsExpiry && !this.#wantsExpiry;
     this.#wantsExpiry ||= wantsExpiry;
@@ -120,7 +124,7 @@ export class WriteNews {
     this.#listen();
   }
 
-  /** Answers another node that asks, or takes what it tells. Throws BAD_BYTES. */
+  /** Handles a watch request or a change report from another node. Throws BAD_BYTES. */
   answer(kind: number, r: ByteReader): Buffer {
     const number = r.u32();
     if (kind === WATCH) return this.#watched(number, r.left > 0 && r.u8() === 1);
@@ -156,7 +160,7 @@ export class WriteNews {
     return w.view();
   }
 
-  /** Hears of changes here as long as anybody wants to know. */
+  /** Subscribes to local changes for as long as this node or any watcher needs them. */
   #listen(): void {
     const isWanted = this.#isReading || this.#watchers.size > 0;
     this.#servers.hearChanges(isWanted ? (change) => this.#changed(change) : undefined);
@@ -224,7 +228,7 @@ export class WriteNews {
     if (this.#isReading) this.#reader.missed();
   }
 
-  /** Whether as many nodes tell what they write as before, and nothing was missed. */
+  /** Renews all watches. Returns whether the same nodes report as before and nothing was missed. */
   async #askAll(): Promise<boolean> {
     const question = new ByteWriter();
     question.u8(WATCH);
@@ -236,7 +240,7 @@ export class WriteNews {
 
   #ask(number: number, question: Buffer): Promise<boolean> {
     return new Promise((resolve) => {
-      // At once, because the next message may be in the same frame as the answer.
+      // Process the response synchronously, because the next message may be in the same frame.
       this.#servers.askNode(number, question, (answer) => {
         const source = this.#sources.get(number);
         const wasSure = source?.isSure ?? false;

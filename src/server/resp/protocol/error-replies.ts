@@ -66,7 +66,9 @@ const UNSERVED = /\[(INDETERMINATE|NO_ANSWER|NOT_ENOUGH_REPLICAS|OVERLOADED|UNRE
 
 const refusals = new WeakMap<KvorumError, Reply>();
 
-/** The reply for a preallocated error that refuses many requests; its encoding is kept. */
+/**
+ * Returns the reply for a preallocated error that rejects many requests. Its encoding is cached.
+ */
 export function replyOfRefusal(refusal: KvorumError): Reply {
   const known = refusals.get(refusal);
   if (known !== undefined) return known;
@@ -75,28 +77,30 @@ export function replyOfRefusal(refusal: KvorumError): Reply {
   return reply;
 }
 
-/** The reply for a thrown error; undefined if it is not a KvorumError, which means a bug. */
+/**
+ * Returns the reply for a thrown error; undefined if it is not a KvorumError, which means a bug.
+ */
 export function replyOfThrown(thrown: unknown): Reply | undefined {
   if (!(thrown instanceof KvorumError)) return undefined;
   return replyOf(thrown.code, lineOf(thrown));
 }
 
-/** `text`: what happened and what to do. */
+/** Builds an error reply. `text` says what happened and what to do. */
 export function replyOf(code: ErrorCode, text: string): Reply {
   return error(errorText(code, text));
 }
 
-/** `text`: what happened and what to do. */
+/** Builds the line of an error reply. `text` says what happened and what to do. */
 export function errorText(code: ErrorCode, text: string): string {
   return `${WORDS[code]} ${text} [${code}]`;
 }
 
-/** Whether the cluster did not get a command done, although nothing is wrong with it. */
+/** Whether the reply reports that the cluster could not serve a valid command. */
 export function isUnserved(reply: Reply): boolean {
   return isError(reply) && UNSERVED.test(reply.text);
 }
 
-/** To a change that the cluster decides, of its `things`. */
+/** Returns the reply for a change made through consensus. `subject` names what changes: "users". */
 export function changeReply(outcome: ChangeOutcome, things: string): Reply {
   if (outcome.kind === 'decided') return OK;
   if (outcome.kind === 'unknown-to') {
@@ -117,14 +121,14 @@ export function noAnswer(outcome: NoAnswer): Reply {
     const why = `${got} answered, but know less than the session has seen; safe to retry`;
     return replyOf('NO_ANSWER', `(${why})`);
   }
-  // In a linearizable keyspace enough nodes may be there, and the one that leads is slow.
+  // In a linearizable keyspace, enough nodes may be reachable while the leader is slow.
   if (got >= needed) return replyOf('NO_ANSWER', '(the leader of the key is slow; safe to retry)');
   const others = isRebuilding ? ', others are being rebuilt' : '';
   const numbers = `R=${needed}${placeText(outcome)}, ${got} answered${others}; safe to retry`;
   return replyOf('NO_ANSWER', `(${numbers})`);
 }
 
-/** For commands that can answer only one value, if the siblings could not be merged. */
+/** Returns the error of a single-value command for siblings that could not be merged. */
 export function unmerged(why: string): Reply {
   const advice = 'KV.GET shows them all; KV.PUT with its context resolves them';
   return replyOf('MERGE_FAILED', `the siblings could not be merged: ${why} (${advice})`);
@@ -140,7 +144,7 @@ export function unwritten(outcome: Unwritten): Reply {
   return replyOf(code, `(${message}; nothing was written; safe to retry)`);
 }
 
-/** The cause of a failed write, without advice. */
+/** Returns the cause of a failed write, without advice. */
 export function describeUnwritten(outcome: Unwritten): FailureCause {
   if (outcome.kind === 'not-applied' && outcome.why !== undefined) return outcome.why;
   const counts = `W=${outcome.needed}${placeText(outcome)}, ${outcome.got}`;

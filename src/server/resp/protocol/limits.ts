@@ -1,44 +1,45 @@
 // The limits for Redis clients, and their defaults.
 //
-// A command that exceeds one of the first four limits is refused, but its connection stays open:
+// A command that exceeds one of the first four limits is rejected, but its connection stays open:
 // the parser reads past it without storing it. docs/limits.md lists all limits.
 
 import { getHeapStatistics } from 'node:v8';
 
 export interface RespLimits {
-  /** Arguments of one command, its name included. */
+  /** Maximum number of arguments of one command, including its name. */
   readonly argumentsMax: number;
-  /** Bytes of one argument. */
+  /** Maximum size of one argument, in bytes. */
   readonly bulkBytesMax: number;
-  /** Bytes of one inline command. */
+  /** Maximum size of one inline command, in bytes. */
   readonly inlineBytesMax: number;
-  /** Bytes of all arguments of one command. */
+  /** Maximum total size of the arguments of one command, in bytes. */
   readonly commandBytesMax: number;
-  /** Bytes for commands of all connections that are arriving, or large and in flight. */
+  /** Memory budget of all connections for commands that are arriving, or large and in flight. */
   readonly receivedBytesMax: number;
   readonly keyBytesMax: number;
   readonly valueBytesMax: number;
   readonly connectionsMax: number;
-  /** Commands of one connection in flight; beyond it the connection is not read. */
+  /** Maximum number of in-flight commands per connection; beyond it the connection is not read. */
   readonly inFlightMax: number;
-  /** Milliseconds that a command waits for admission if its client keeps sending. */
+  /** Maximum wait for admission, in milliseconds, if the client keeps sending. */
   readonly waitMsMax: number;
-  /** The same if the client sends nothing more until it has its replies. */
+  /** Maximum wait for admission if the client sends nothing more until it has its replies. */
   readonly silentWaitMsMax: number;
-  /**
-   * Bytes of replies that one connection produces at the same time; a single reply may be larger.
-   */
+  /** Maximum reply bytes that one connection produces at a time; a single reply may be larger. */
   readonly outputBytesMax: number;
-  /** Unsent bytes of all connections; beyond it each connection produces one reply at a time. */
+  /**
+   * Maximum unsent bytes of all connections; beyond it each connection produces one reply at a
+   * time.
+   */
   readonly repliesBytesMax: number;
   /**
-   * Bytes of large commands and replies in flight on all connections; beyond it each connection
-   * with large values runs one command at a time.
+   * Maximum bytes of large commands and replies in flight on all connections; beyond it each
+   * connection with large values runs one command at a time.
    */
   readonly pipelinedBytesMax: number;
-  /** Milliseconds that a command may stay unfinished. */
+  /** Maximum time for which a command may stay partially received, in milliseconds. */
   readonly halfCommandMs: number;
-  /** Milliseconds for the login of a client that needs one. */
+  /** Time within which a client must log in if a login is required, in milliseconds. */
   readonly loginMs: number;
 }
 
@@ -49,13 +50,13 @@ export const DEFAULT_RESP_LIMITS: RespLimits = {
   // As in Redis: enough for a DEL of a million keys or an MSET of half a million pairs. The
   // arguments take at most 150 MB.
   argumentsMax: 1_048_576,
-  // The same as valueBytesMax.
+  // Equal to valueBytesMax.
   bulkBytesMax: 16 * MIB,
   // Redis' PROTO_INLINE_MAX_SIZE.
   inlineBytesMax: 64 * KIB,
-  // A million keys of 60 bytes.
+  // Enough for a million keys of 60 bytes.
   commandBytesMax: 64 * MIB,
-  // One of the largest commands, or sixteen of the largest values.
+  // Enough for one command of the maximum size, or sixteen values of the maximum size.
   receivedBytesMax: 256 * MIB,
   keyBytesMax: 16 * KIB,
   // Enough for rendered pages, images and results of jobs. A larger value would delay all other
@@ -66,13 +67,13 @@ export const DEFAULT_RESP_LIMITS: RespLimits = {
   // Eight pipelines of 16 commands. A larger limit would only move the queue from the kernel into
   // the heap.
   inFlightMax: 128,
-  // A reply within half a second leaves 300 ms for the network and the work.
+  // For a reply within half a second, this leaves 300 ms for the network and the work.
   waitMsMax: 200,
-  // The deadline of a request.
+  // Equal to the deadline of a request.
   silentWaitMsMax: 3_000,
   outputBytesMax: 32 * MIB,
   repliesBytesMax: 256 * MIB,
-  // What a link of 10 Gbit/s carries in 13 ms, so it keeps network and disk busy.
+  // A 10 Gbit/s link carries this much in 13 ms, which is enough to keep network and disk busy.
   pipelinedBytesMax: 16 * MIB,
   // The largest value arrives in this time at 560 KB/s. A slower link gets more time: see
   // connection.ts.
@@ -81,9 +82,7 @@ export const DEFAULT_RESP_LIMITS: RespLimits = {
   loginMs: 10_000,
 };
 
-/**
- * Lowers a budget for objects to a quarter of the JavaScript heap, which has 96 MB on a small node.
- */
+/** Caps a budget for heap objects at a quarter of the JavaScript heap (96 MB on a small node). */
 export function fitToHeap(bytes: number): number {
   return Math.min(bytes, getHeapStatistics().heap_size_limit / 4);
 }
@@ -109,12 +108,15 @@ export class SharedBudget {
     return this.#bytes >= this.bytesMax;
   }
 
-  /** Counts bytes that exist already, beyond the limit too; a negative number releases them. */
+  /**
+   * Counts bytes that are already allocated, even beyond the limit. A negative number releases
+   * bytes.
+   */
   add(bytes: number): void {
     this.#bytes += bytes;
   }
 
-  /** Reserves bytes; false if so many are not left. A negative number releases them. */
+  /** Reserves bytes, or returns false if too few are left. A negative number releases bytes. */
   take(bytes: number): boolean {
     if (bytes > 0 && this.#bytes + bytes > this.bytesMax) return false;
     this.#bytes += bytes;

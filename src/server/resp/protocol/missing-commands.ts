@@ -1,5 +1,5 @@
-// Commands of Redis that Kvorum does not have, by what they work on or what takes their place, so
-// that the error for them can say so.
+// Redis commands that Kvorum does not support, grouped by data type or by their replacement, so
+// that their error messages can explain this.
 
 const MISSING: Readonly<Record<string, string>> = {
   lists:
@@ -38,7 +38,7 @@ const KINDS: ReadonlyMap<string, string> = new Map(
   Object.entries(MISSING).flatMap(([kind, names]) => names.split(' ').map((name) => [name, kind])),
 );
 
-/** What operators of Redis do with commands, and here otherwise. */
+/** Redis administration commands, with a hint on what to do instead in Kvorum. */
 const OTHERWISE: readonly (readonly [names: string, hint: string])[] = [
   [
     'backup bgrewriteaof bgsave lastsave save',
@@ -67,21 +67,21 @@ const WITHOUT_HINT = [
   'module|load module|loadex module|unload script|show',
 ];
 
-/** The names in this file. A test compares them with those of the running servers. */
+/** All unsupported commands named in this file. A test compares them with those of real servers. */
 export const MISSING_COMMANDS: ReadonlySet<string> = new Set([
   ...KINDS.keys(),
   ...[...OTHERWISE.map(([names]) => names), ...WITHOUT_HINT].flatMap((names) => names.split(' ')),
 ]);
 
-/** Begins the hint for a command that works on what Kvorum does not have. */
+/** The start of the hint for a command on a data type that Kvorum does not support. */
 export const LACKS = 'Kvorum has no';
 
-/** JSON, search, Bloom and cuckoo filters, sketches and time series. */
+/** Matches module commands: JSON, search, Bloom and cuckoo filters, sketches and time series. */
 const OF_MODULES = /^(json|ft|bf|cf|cms|topk|tdigest|ts)\./i;
 
 /**
- * What Kvorum lacks for this command, or has instead of it, as a part of its error; empty if Redis
- * has none either.
+ * Returns the hint for an unsupported command's error: the missing feature or its replacement.
+ * Empty if the command is unknown to Redis too.
  */
 export function missingHint(name: string): string {
   const lower = name.toLowerCase();
@@ -91,10 +91,12 @@ export function missingHint(name: string): string {
   return kind === undefined ? '' : `(${LACKS} ${kind}: docs/redis.md)`;
 }
 
-/** `redis.call('LPUSH', …)`, also by another name that ends in `call`, or through `pcall(…)`. */
+/**
+ * Matches `redis.call('LPUSH', …)`, any other function name that ends in `call`, and `pcall(…)`.
+ */
 const CALLED = /call\s*[(,]\s*['"]([\w.]+)/gi;
 
-/** The first command in the text of a script that Kvorum lacks. */
+/** Returns the first unsupported command that the text of a script calls. */
 export function missingInScript(text: string): string | undefined {
   const names = [...text.matchAll(CALLED)].map(([, name = '']) => name);
   return names.find((name) => missingHint(name) !== '');

@@ -7,7 +7,9 @@ import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 export type Reply = Buffer | string | number | bigint | null | readonly Reply[] | ReplyNode;
 
 export type ReplyNode =
-  /** `encoded` is the whole line as it is sent, if that is kept or is not the UTF-8 of `text`. */
+  /**
+   * `encoded` is the whole line as it is sent, if it is cached or differs from the UTF-8 of `text`.
+   */
   | { readonly kind: 'simple'; readonly text: string; readonly encoded?: Buffer }
   /** `text` begins with the word that clients match: `ERR …`, `WRONGTYPE …`. */
   | { readonly kind: 'error'; readonly text: string; readonly encoded?: Buffer }
@@ -24,7 +26,7 @@ export type ReplyNode =
   /** A null array: `*-1` in RESP2, null in RESP3. */
   | { readonly kind: 'null-array' }
   | StreamedArray
-  /** Messages beside the replies: pushes in RESP3, arrays in RESP2. */
+  /** Out-of-band messages: pushes in RESP3, arrays in RESP2. */
   | { readonly kind: 'pushes'; readonly messages: readonly (readonly Reply[])[] }
   /** No reply is sent (CLIENT REPLY OFF). */
   | { readonly kind: 'silence' };
@@ -32,13 +34,13 @@ export type ReplyNode =
 /** An array of any size, whose items are produced as fast as the client reads them. */
 export interface StreamedArray {
   readonly kind: 'streamed-array';
-  /** Number of all items. */
+  /** Total number of items. */
   readonly count: number;
-  /** The next items; undefined after the last. An item that failed is an error. */
+  /** Returns the next items, or undefined after the last. A failed item is an error reply. */
   next(): Promise<readonly Reply[] | undefined>;
 }
 
-/** A streamed array; a plain one if its first part contains all items. */
+/** Returns a streamed array, or an ordinary array if the first part contains all items. */
 export function streamedArray(
   count: number,
   next: () => MaybePromise<readonly Reply[] | undefined>,
@@ -58,7 +60,7 @@ export function streamedArray(
   });
 }
 
-/** Approximate memory of the reply: the bytes of its values. */
+/** Returns the approximate memory of a reply: the bytes of its values. */
 export function bytesOf(reply: Reply): number {
   if (reply === null || typeof reply !== 'object') return 0;
   if (reply instanceof Uint8Array) return reply.length;
@@ -81,21 +83,23 @@ export function error(text: string): Reply {
 }
 
 /**
- * An error that repeats bytes of the request unchanged, as Redis does. `byteString` has one
- * character for each byte. Line ends become spaces, because an error is one line.
+ * Returns an error that echoes bytes of the request unchanged, as Redis does. `byteString` has one
+ * character per byte. Line breaks become spaces, because an error is one line.
  */
 export function errorWithBytes(byteString: string): Reply {
   return lineWithBytes('error', byteString);
 }
 
-/** The same for either kind of reply that is one line. */
+/** Returns a one-line reply (status or error) that echoes `byteString` unchanged. */
 export function lineWithBytes(kind: 'simple' | 'error', byteString: string): Reply {
   const line = byteString.replace(/[\r\n]/g, ' ');
   const encoded = Buffer.from(`${kind === 'error' ? '-' : '+'}${line}\r\n`, 'latin1');
   return { kind, text: encoded.toString('utf8', 1, encoded.length - 2), encoded };
 }
 
-/** An error that is sent often, so its encoding is kept. `text` is one line. */
+/**
+ * Returns an error with a cached encoding, for errors that are sent often. `text` must be one line.
+ */
 export function commonError(text: string): Reply {
   return { kind: 'error', text, encoded: Buffer.from(`-${text}\r\n`) };
 }
@@ -112,7 +116,7 @@ export function isPushes(reply: Reply): reply is Extract<ReplyNode, { kind: 'pus
   return typeof reply === 'object' && reply !== null && 'kind' in reply && reply.kind === 'pushes';
 }
 
-/** The reply with all items of a streamed array, as a client receives it. */
+/** Collects all items of a streamed array and returns the reply as a client would receive it. */
 export async function wholeReply(reply: Reply): Promise<Reply> {
   if (reply === null || typeof reply !== 'object' || !('kind' in reply)) return reply;
   if (reply.kind !== 'streamed-array') return reply;

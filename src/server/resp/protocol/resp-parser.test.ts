@@ -125,7 +125,7 @@ function parse(chunks: readonly Buffer[]): Transcript {
       commands.push(words.length > 0 ? words : [Buffer.from(parser.takeRefusal())]);
     }
   }
-  // Compared only at the end, because views must remain valid while later chunks arrive.
+  // The words are read only at the end, to check that views stay valid while later chunks arrive.
   return {
     commands: commands.map((words) => words.map((word) => word.toString('latin1'))),
     ...(parser.error === undefined ? {} : { error: parser.error }),
@@ -138,7 +138,7 @@ function everyByteAlone(bytes: Buffer): Buffer[] {
 
 describe('RespParser', () => {
   for (const [name, text, expected] of TRANSCRIPTS) {
-    test(`${name}, however it is cut`, () => {
+    test(`${name}, in any chunking`, () => {
       const bytes = Buffer.from(text, 'latin1');
       assert.deepEqual(parse([bytes]), expected, 'whole');
       assert.deepEqual(parse(everyByteAlone(bytes)), expected, 'byte by byte');
@@ -149,7 +149,7 @@ describe('RespParser', () => {
     });
   }
 
-  test('words of a whole command are views of the chunk', () => {
+  test('the words of an unsplit command are views of the chunk', () => {
     const parser = new RespParser(LIMITS);
     const chunk = Buffer.from('*2\r\n$3\r\nGET\r\n$1\r\na\r\n');
     parser.push(chunk);
@@ -158,7 +158,7 @@ describe('RespParser', () => {
     assert.equal(words?.[1]?.byteOffset, chunk.byteOffset + 17);
   });
 
-  test('hasPartialCommand only while a command lacks bytes', () => {
+  test('hasPartialCommand is true only while a command is incomplete', () => {
     const parser = new RespParser(LIMITS);
     const states = ['', '*1\r\n', '$1', '\r\n', 'x', '\r\n', 'PIN', 'G\r\n'].map((text) => {
       parser.push(Buffer.from(text));
@@ -200,7 +200,7 @@ describe('RespParser', () => {
     assert.ok(bytesCopied >= value.length && bytesCopied < 4 * value.length, `${bytesCopied}`);
   });
 
-  test('a long line in single bytes is searched once', (t) => {
+  test('a long line that arrives byte by byte is searched only once', (t) => {
     const parser = new RespParser({ ...LIMITS, inlineBytesMax: 1 << 20 });
     const searches = t.mock.method(Buffer.prototype, 'indexOf');
     for (let i = 0; i < 10_000; i++) {
@@ -299,8 +299,8 @@ const token = fc.oneof(
   fc.uint8Array({ maxLength: 5 }).map((bytes) => Buffer.from(bytes).toString('latin1')),
 );
 
-describe('RespParser against a naive reading', () => {
-  test('any bytes in any chunks', () => {
+describe('RespParser against a naive model', () => {
+  test('agrees for any bytes in any chunking', () => {
     const input = fc.array(token, { maxLength: 30 }).map((parts) => parts.join(''));
     const cuts = fc.array(fc.nat(200), { maxLength: 8 });
     const property = fc.property(input, cuts, (text, at) => {
@@ -396,7 +396,7 @@ describe('findPlain', () => {
     });
   }
 
-  test('answers the same as next(), wherever the chunks are cut', () => {
+  test('returns the same as next(), wherever the input is split', () => {
     const sample = Buffer.from(
       '*3\r\n$3\r\nSET\r\n$2\r\nab\r\n$3\r\nxyz\r\n*2\r\n$3\r\nget\r\n$1\r\nc\r\n' +
         '*4\r\n$5\r\nSETEX\r\n$1\r\na\r\n$2\r\n15\r\n$1\r\nb\r\n' +
@@ -412,7 +412,7 @@ describe('findPlain', () => {
           from = Math.max(from, Math.min(place, bytes.length));
         }
         const { commands, ...expected } = parse([bytes]);
-        // A refusal is text without a command, so its case changes in both.
+        // A rejection appears in place of the command name, so it is lower-cased on both sides too.
         const lowered = commands.map(([name, ...words]) => [name?.toLowerCase(), ...words]);
         assert.deepEqual(parsePlain(chunks), { commands: lowered, ...expected });
       }),
@@ -420,7 +420,7 @@ describe('findPlain', () => {
     );
   });
 
-  /** Like parse(), but takes plain requests where it finds them. */
+  /** Like parse(), but uses findPlain() for the requests that it recognizes. */
   function parsePlain(chunks: readonly Buffer[]): Transcript {
     const parser = new RespParser(LIMITS);
     const commands: string[][] = [];
@@ -449,7 +449,7 @@ describe('findPlain', () => {
   }
 });
 
-test('the same spelling is the same Buffer, and no view of what came in', () => {
+test('the name cache returns the same Buffer for a spelling, never a view of the input', () => {
   const names = new CommandNameCache();
   const bytes = Buffer.from('GETGETget');
   const first = names.name(bytes, 0, 3);
@@ -459,7 +459,7 @@ test('the same spelling is the same Buffer, and no view of what came in', () => 
   assert.equal(first.toString(), 'GET');
 });
 
-test('always the right name, whatever takes whose place', () => {
+test('the name cache returns the right name despite collisions', () => {
   const names = new CommandNameCache();
   for (let i = 0; i < 10_000; i++) {
     const text = 'n'.repeat(i % 20) + (i * i).toString(36);

@@ -4,20 +4,20 @@
 //   #argumentsLeft    #bulkLength   body      #bulkLength  body          state between two chunks
 //
 // Arguments are views of the chunks in which they arrived. Only an element that spans two chunks is
-// copied, to a buffer of our own. That buffer doubles up to the declared length of the element but
-// never exceeds twice the received bytes, so a client cannot make us allocate memory by declaring a
-// large length. It is only appended to, so views of it stay valid as well.
+// copied, into a buffer that the parser owns. That buffer doubles up to the declared length of the
+// element but never exceeds twice the received bytes, so a client cannot make us allocate memory by
+// declaring a large length. The buffer is append-only, so views of it stay valid as well.
 //
-// A command that exceeds a limit is read past without being stored. next() then answers a command
-// without arguments, takeRefusal() has the error for the client, and the connection stays open.
+// A command that exceeds a limit is skipped without being stored. next() then returns a command
+// without arguments, takeRefusal() returns the error for the client, and the connection stays open.
 //
-// Most requests are `GET key` or `SET key value`, perhaps with a time to live, SETEX, or the same
-// with KV.GET and KV.PUT. findPlain() recognizes them where they stand, without an object for the
-// command or its arguments.
+// Most requests are `GET key`, `SET key value` (optionally with a TTL), SETEX, or the corresponding
+// KV.GET and KV.PUT. findPlain() recognizes these fast-path requests in place, without allocating
+// an object for the command or its arguments.
 //
-// The division into chunks affects neither commands nor errors. Protocol errors have the texts of
-// Redis. We are stricter in one point: a length line and a body must end in CR LF. After a protocol
-// error nothing more is parsed.
+// How the input is split into chunks affects neither commands nor errors. Protocol errors use the
+// texts of Redis. We are stricter on one point: a length line and a body must end in CR LF. After a
+// protocol error nothing more is parsed.
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import type { RespLimits } from './limits.ts';
@@ -30,7 +30,7 @@ const ZERO = 0x30;
 
 const EMPTY = Buffer.alloc(0);
 
-/** Results of reading a length line other than a length. */
+/** Special results of reading a length line. */
 const NEGATIVE = -1;
 const INVALID = -2;
 const INCOMPLETE = -3;
@@ -47,7 +47,7 @@ const REFUSED: Buffer[] = [];
 /** Longer blank lines are parsed as inline commands without words. */
 const BLANK_LINE_BYTES_MAX = 32;
 
-/** The beginnings of plain requests. Clients may write the name in capitals. */
+/** The prefixes of fast-path requests. Clients may write the command name in upper case. */
 const GET = beginningOf('get', 2);
 const SET = beginningOf('set', 3);
 const SETEX = beginningOf('setex', 4);
@@ -57,21 +57,24 @@ const DEL = beginningOf('del', 2);
 const UNLINK = beginningOf('unlink', 2);
 const SET_WITH_LIFE = beginningOf('set', 5);
 const KV_PUT_WITH_LIFE = beginningOf('kv.put', 5);
-/** Where the numbers of words and of letters are, and the first letter of the name. */
+/** Offsets within a prefix of the word count, the name length, and the first letter of the name. */
 const WORDS_AT = 1;
 const LETTERS_AT = 5;
 const NAME_AT = 8;
-/** 31 years. A longer time may be a mistake, which next() leaves to the command. */
+/**
+ * Maximum fast-path TTL: 31 years. A longer TTL may be a mistake and is left to the command
+ * handler.
+ */
 const LIFE_MS_MAX = 10 ** 12;
-/** Milliseconds by name. */
+/** Maps each TTL option to the milliseconds per unit. */
 const LIFE_UNITS: Readonly<Record<string, number | undefined>> = { EX: 1_000, PX: 1 };
 const KV_LIFE_UNITS: typeof LIFE_UNITS = { TTL: 1 };
-/** So many digits fit a double. */
+/** Maximum number of digits that a double represents exactly. */
 const MAX_SAFE_DIGITS = 15;
 const CAPITAL_BIT = 0x20;
 const LETTER_A = 0x61;
 
-/** For clients that have not logged in; both as in Redis. */
+/** Size limits for clients that have not logged in; both are the same as in Redis. */
 const LOGIN_ARGUMENTS_MAX = 10;
 const LOGIN_BYTES_MAX = 16 * 1024;
 
@@ -81,7 +84,7 @@ function beginningOf(name: PlainName, words: number) {
   return { name, head: Buffer.from(`*${words}\r\n$${name.length}\r\n${name}\r\n`) };
 }
 
-/** What findPlain() found. `incomplete`: more bytes are needed to tell. */
+/** The result of findPlain(). `incomplete` means that more bytes are needed to decide. */
 export type FoundPlain = PlainName | 'incomplete' | 'other';
 
 export type ParserLimits = Pick<
@@ -103,18 +106,18 @@ export class RespParser {
    */
   #searchedBytes = 0;
   #args: Buffer[] = [];
-  /** Number of arguments that the command still lacks; 0 between two commands. */
+  /** Number of arguments of the current command that are still missing; 0 between two commands. */
   #argumentsLeft = 0;
   /** Length of the argument whose body comes next; -1 if its length line comes first. */
   #bulkLength = -1;
   #commandBytes = 0;
-  /** The error for the present command if it was refused; then its arguments are not stored. */
+  /** The error for the current command if it was rejected. Its arguments are then not stored. */
   #refusalText: string | undefined;
   #error: string | undefined;
   #wantsMore = false;
-  /** Where the request that findPlain() found ends. */
+  /** The end offset of the request that findPlain() found. */
   #plainEnd = 0;
-  /** Its time to live in milliseconds; 0: none. */
+  /** The TTL in milliseconds of the request that findPlain() found; 0 for none. */
   #plainLifeMs = 0;
   readonly #word = new ByteSpan();
 
@@ -125,7 +128,7 @@ export class RespParser {
     this.#isKnown = isKnown;
   }
 
-  /** The error reply after a protocol error, with its first word. */
+  /** The error reply after a protocol error, including its first word. */
   get error(): string | undefined {
     return this.#error;
   }
@@ -140,7 +143,7 @@ export class RespParser {
     return this.#from < this.#end;
   }
 
-  /** Memory of the unfinished command. */
+  /** Memory used by the unfinished command. */
   get memoryBytes(): number {
     if (!this.hasPartialCommand) return 0;
     const unparsed = this.#isOwnBuffer ? this.#bytes.length : this.#end - this.#from;
@@ -148,18 +151,20 @@ export class RespParser {
     return parsed + ARGUMENT_BYTES * this.#args.length + unparsed;
   }
 
-  /** Memory of the command that next() returned last. */
+  /** Returns the memory used by the command that next() returned last. */
   bytesOf(args: readonly Buffer[]): number {
     return this.#commandBytes + ARGUMENT_BYTES * args.length;
   }
 
-  /** Refuses the unfinished command with the error `text`; the rest of it is not stored. */
+  /**
+   * Rejects the unfinished command with the error `text`; the rest of the command is not stored.
+   */
   refuse(text: string): void {
     this.#refusalText ??= text;
     this.#args = [];
   }
 
-  /** The error for a command that next() returned without arguments. */
+  /** Returns and clears the error for a command that next() returned without arguments. */
   takeRefusal(): string {
     const refusal = this.#refusalText ?? '';
     this.#refusalText = undefined;
@@ -183,15 +188,16 @@ export class RespParser {
   }
 
   /**
-   * Looks for a plain request that comes next, and points `key` and `value` at its arguments. It is
-   * not consumed, so next() returns it unless skipPlain() is called. `bytesMax` is the most that
-   * either of them may have.
+   * Checks whether the next request is a fast-path request, and points `key` and `value` at its
+   * arguments. The request is not consumed, so next() returns it unless skipPlain() is called.
+   * `bytesMax` is the maximum size of the key and of the value.
    */
   findPlain(key: ByteSpan, value: ByteSpan, bytesMax: number): FoundPlain {
     if (this.#argumentsLeft > 0 || this.#refusalText !== undefined) return 'other';
     const at = this.#from;
     if (at === this.#end) return this.#incomplete();
-    // If these bytes have not arrived, nothing is compared in which the names differ.
+    // These bytes may not have arrived yet. Then only the prefix common to all commands is
+    // compared.
     const words = this.#bytes[at + WORDS_AT];
     const hasLife = words === SET_WITH_LIFE.head[WORDS_AT];
     const isSetex = words === SETEX.head[WORDS_AT];
@@ -213,7 +219,7 @@ export class RespParser {
     return plain.name;
   }
 
-  /** The only fast-path command of two words that the unparsed bytes can begin with. */
+  /** Returns the only two-word fast-path command that the unparsed bytes can begin with. */
   #commandWithoutValue(isLong: boolean) {
     const deletion = isLong ? UNLINK : DEL;
     const letter = (this.#bytes[this.#from + NAME_AT] ?? 0) | CAPITAL_BIT;
@@ -227,7 +233,7 @@ export class RespParser {
     return 'incomplete';
   }
 
-  /** The time to live of the value that findPlain() has just found, in ms; 0: without an end. */
+  /** The TTL in milliseconds of the value that findPlain() has just found; 0 for no expiry. */
   get plainLifeMs(): number {
     return this.#plainLifeMs;
   }
@@ -237,7 +243,7 @@ export class RespParser {
     this.#consume(this.#plainEnd - this.#from);
   }
 
-  /** Reads `EX seconds` or `PX ms`, or `TTL ms` of KV.PUT. Returns what #findBulk returns. */
+  /** Parses `EX seconds`, `PX ms`, or the `TTL ms` of KV.PUT. Has the same results as #findBulk. */
   #findLife(at: number, isOfKv: boolean): number {
     const word = this.#word;
     const unitEnd = this.#findBulk(at, word, MAX_SAFE_DIGITS);
@@ -276,8 +282,8 @@ export class RespParser {
   }
 
   /**
-   * Points `span` at the bulk string at `at`, and returns the position after it. INVALID: it is
-   * longer than `bytesMax`, or not written in the usual way, and next() knows what to do.
+   * Points `span` at the bulk string at `at`, and returns the position after it. Returns INVALID if
+   * the string is longer than `bytesMax` or unusually encoded; next() handles those cases.
    */
   #findBulk(at: number, span: ByteSpan, bytesMax: number): number {
     const bytes = this.#bytes;
@@ -304,8 +310,8 @@ export class RespParser {
   }
 
   /**
-   * The next complete command. Without arguments it was refused: see takeRefusal(). Undefined if
-   * more bytes are needed or there was an error.
+   * Returns the next complete command. An empty array means that it was rejected: see
+   * takeRefusal(). Returns undefined if more bytes are needed or there was an error.
    */
   next(): Buffer[] | undefined {
     while (this.#argumentsLeft === 0) {
@@ -331,7 +337,7 @@ export class RespParser {
 
   #needMore(): undefined {
     this.#wantsMore = true;
-    // An idle connection does not keep the memory of its last command.
+    // Drop the buffer, so that an idle connection does not retain its last command.
     if (this.#from === this.#end) {
       this.#bytes = EMPTY;
       this.#from = this.#end = 0;
@@ -420,7 +426,10 @@ export class RespParser {
     return true;
   }
 
-  /** The number in the line at `#from`, after its first byte; INCOMPLETE also after an error. */
+  /**
+   * Parses the length after the type byte of the line at `#from`. Returns INCOMPLETE after an error
+   * too.
+   */
   #readLength(tooBig: string): number {
     const bytes = this.#bytes;
     const first = this.#from + 1;
@@ -451,7 +460,9 @@ export class RespParser {
     return digits.startsWith('-') ? NEGATIVE : Math.min(HUGE, Number(digits));
   }
 
-  /** Skips a short line of blanks without allocating: one chunk may have 65,536 of them. */
+  /**
+   * Skips a short blank line without allocating, because one chunk may contain 65,536 such lines.
+   */
   #skipBlankLine(): boolean {
     const lengthMax = Math.min(BLANK_LINE_BYTES_MAX, this.#limits.inlineBytesMax);
     const end = Math.min(this.#end, this.#from + lengthMax);
@@ -464,7 +475,9 @@ export class RespParser {
     return false;
   }
 
-  /** Arguments of an inline command, possibly none; undefined if it is incomplete or wrong. */
+  /**
+   * Returns the arguments of an inline command, possibly none; undefined if incomplete or invalid.
+   */
   #readInline(): Buffer[] | undefined {
     const length = this.#lineLength(LF, 'too big inline request');
     if (length < 0) return this.#needMore();
@@ -490,8 +503,8 @@ export class RespParser {
   }
 
   /**
-   * Number of bytes before the next `end`; -1 if there is none yet or the line is too long (an
-   * error).
+   * Returns the number of bytes before the next `end` byte, or -1 if there is none yet or the line
+   * is too long (a protocol error).
    */
   #lineLength(end: number, tooBig: string): number {
     const start = this.#from;
@@ -538,8 +551,9 @@ function tooLarge(what: string, advice: string): string {
 }
 
 /**
- * A web page can make the browser of a visitor send commands to a port of the visitor's machine, as
- * the body of a POST. Like Redis, we read nothing after the first line that only HTTP has.
+ * Whether an inline command is a line of an HTTP request. A web page can make a visitor's browser
+ * send commands to a local port as the body of a POST, so, like Redis, we stop at the first such
+ * line.
  */
 function isHttp(args: readonly Buffer[]): boolean {
   const name = args[0]?.toString('latin1', 0, 'host:'.length + 1).toLowerCase();
@@ -558,7 +572,7 @@ const SINGLE_QUOTE = 0x27;
 const BACKSLASH = 0x5c;
 const LETTER_X = 0x78;
 
-/** The bytes that letters after a backslash represent in double quotes. */
+/** Maps each escape letter in a double-quoted string to the byte that it represents. */
 const ESCAPES = new Map([
   [0x6e, LF],
   [0x72, CR],
@@ -575,7 +589,7 @@ const ESCAPES = new Map([
  * Words are separated by blanks. Double quotes support \xHH \n \r \t \b \a and take any other
  * escaped byte literally; single quotes support only \'. A closing quote must end its word.
  *
- * People and health checks use this form, so the code is written for clarity, not for speed.
+ * Only people and health checks use this form, so the code is written for clarity, not for speed.
  */
 export function splitInlineWords(line: Buffer): Buffer[] | undefined {
   const args: Buffer[] = [];
@@ -597,7 +611,10 @@ interface Position {
   readonly length: number;
 }
 
-/** Reads a word from `from` on. A quote in the middle begins a quoted part that ends the word. */
+/**
+ * Reads a word that starts at `from`. A quote in the middle begins a quoted part that ends the
+ * word.
+ */
 function readWord(line: Buffer, from: number, word: Buffer): Position | undefined {
   let at = from;
   let length = 0;
@@ -609,7 +626,7 @@ function readWord(line: Buffer, from: number, word: Buffer): Position | undefine
   return { at, length };
 }
 
-/** Appends the quoted text at `from` to `word`; undefined if its end is wrong. */
+/** Appends the quoted text at `from` to `word`. Returns undefined if it is not properly closed. */
 function readQuoted(
   line: Buffer,
   from: number,
@@ -646,12 +663,14 @@ function hexByte(line: Buffer, at: number): number | undefined {
   return /^[0-9a-fA-F]{2}$/.test(text) ? Number.parseInt(text, 16) : undefined;
 }
 
-/** The isspace of C, which Redis applies between words. */
+/** Equivalent of C's isspace, which Redis applies between words. */
 function isBlank(byte: number | undefined): boolean {
   return byte !== undefined && (byte === SPACE || (byte >= TAB && byte <= CR));
 }
 
-/** Fewer bytes end an unquoted word: a vertical tab or a form feed is part of it. */
+/**
+ * Whether a byte ends an unquoted word. Unlike in isBlank(), a vertical tab or form feed does not.
+ */
 function endsWord(byte: number): boolean {
   return byte === SPACE || byte === TAB || byte === LF || byte === CR;
 }
@@ -660,9 +679,9 @@ const SLOTS = 128;
 const NAME_BYTES_MAX = 16;
 
 /**
- * One shared Buffer for each spelling of a command name. A client that sends GET a million times
- * then causes neither a million views of "GET" nor a million look-ups, because the command that was
- * found is remembered by the identity of the Buffer.
+ * Interns command names: one shared Buffer for each spelling. A client that sends GET a million
+ * times then causes neither a million views of "GET" nor a million lookups, because the lookup
+ * result is cached by the identity of the Buffer.
  *
  * The cache is a small hash table in which a new name replaces an old one with the same hash, so it
  * never holds more than SLOTS names, whatever clients send. Each server has one.
@@ -670,7 +689,9 @@ const NAME_BYTES_MAX = 16;
 export class CommandNameCache {
   readonly #names: (Buffer | undefined)[] = new Array<Buffer | undefined>(SLOTS).fill(undefined);
 
-  /** `bytes[start … stop)` as a Buffer: the same one as last time if it is still in the cache. */
+  /**
+   * Returns `bytes[start … stop)` as a Buffer, the same instance as before if it is still cached.
+   */
   name(bytes: Buffer, start: number, stop: number): Buffer {
     const length = stop - start;
     if (length === 0 || length > NAME_BYTES_MAX) return bytes.subarray(start, stop);

@@ -51,7 +51,7 @@ describe('RespWriter', () => {
     });
   }
 
-  test('replies of one turn are contiguous, and what was taken stays as it was', () => {
+  test('buffered replies are contiguous, and later writes do not change a taken buffer', () => {
     const writer = new RespWriter();
     for (let i = 0; i < 1_000; i++) writer.write(i);
     const first = writer.take();

@@ -1,10 +1,12 @@
 // Encodes replies as RESP2 or RESP3. Each connection has one writer, so that all replies of one
-// turn of the event loop are sent in one write.
+// event-loop tick are sent in one write.
 //
-// An idle connection holds no memory. A buffer that the kernel took at once serves the next batch
-// of any connection. Others belong to the socket, and a new one is sized by the last batch.
+// An idle connection holds no memory. A buffer that the kernel accepted completely is reused for
+// the next batch of any connection. Any other buffer is handed to the socket, and a new one is
+// sized after the last batch.
 //
-// A large value is sent as it is, between two such buffers, because a copy would double its memory.
+// A large value is sent without copying, between two such buffers, because a copy would double its
+// memory.
 //
 // The most frequent replies (+OK, bulk strings, null, small integers) are written byte by byte,
 // without an intermediate string or buffer.
@@ -41,22 +43,22 @@ const TRUE = Buffer.from('#t\r\n');
 const FALSE = Buffer.from('#f\r\n');
 const EMPTY = Buffer.alloc(0);
 
-/** Bytes for the type, the digits of any length, and CR LF. */
+/** Maximum size of a header: the type byte, the digits of any length, and CR LF. */
 const HEAD_BYTES_MAX = 20;
 /** Shorter values are copied faster by a loop than by a call of the native memcpy. */
 const SHORT_BYTES_MAX = 40;
 const FIRST_CAPACITY = 64;
-/** The most that is allocated for a batch before its size is known; most batches are smaller. */
+/** Maximum allocation for a batch before its size is known; most batches are smaller. */
 const FIRST_CAPACITY_MAX = 16 * 1024;
 
 /** Larger values are not copied: another buffer in the write costs less than the copy. */
 export const COPIED_BYTES_MAX = 32 * 1024;
 
-/** Each may keep a block of 64 KiB of Node.js alive. */
+/** Maximum number of spare buffers. Each may keep a 64 KiB pool block of Node.js alive. */
 const SPARES_MAX = 64;
 const spares: Buffer[] = [];
 
-/** Call this with a buffer that nobody reads any more. */
+/** Returns a buffer to the spare pool. Nothing may read the buffer afterwards. */
 function giveBack(bytes: Buffer): void {
   const isUsual = bytes.length > 0 && bytes.length <= FIRST_CAPACITY_MAX;
   if (isUsual && spares.length < SPARES_MAX) spares.push(bytes);
@@ -68,7 +70,7 @@ export class RespWriter {
   #bytes: Buffer = EMPTY;
   /** Number of bytes in use in `#bytes`. */
   #length = 0;
-  /** Finished parts that precede `#bytes`, and their length. */
+  /** Finished parts that precede `#bytes`, and their total length. */
   #fullParts: Buffer[] = [];
   #fullPartsBytes = 0;
   #nextCapacity = FIRST_CAPACITY;
@@ -94,7 +96,7 @@ export class RespWriter {
     this.#fullPartsBytes = 0;
   }
 
-  /** The bytes since the last part; the caller owns them. */
+  /** Removes and returns the bytes written since the last finished part. The caller owns them. */
   take(): Buffer {
     const batch = this.#bytes.subarray(0, this.#length);
     this.#beginBatch();
@@ -119,7 +121,7 @@ export class RespWriter {
     else this.#items(TYPE.array, reply);
   }
 
-  /** Writes a bulk string, which is copied whatever its length is. */
+  /** Writes a bulk string, copying it regardless of its length. */
   writeSpan({ bytes, from, length }: ByteSpan): void {
     this.#ensureRoom(HEAD_BYTES_MAX + length + 2);
     this.#head(TYPE.bulk, length);
@@ -128,8 +130,8 @@ export class RespWriter {
   }
 
   /**
-   * Moves the first `bytes` bytes to `target`. If they are all, and `target` is empty, it takes
-   * over the buffer. Values that were not copied cannot be moved.
+   * Moves the first `bytes` bytes to `target`. If that is everything and `target` is empty,
+   * `target` takes over the buffer. Values that were not copied cannot be moved.
    */
   moveTo(target: RespWriter, bytes: number): void {
     if (bytes === this.#length && target.length === 0) {
@@ -162,7 +164,7 @@ export class RespWriter {
     this.#head(TYPE.array, count);
   }
 
-  /** Begins a map of `count` names with their values, which are written next. */
+  /** Begins a map of `count` key-value pairs, which are written next. */
   mapOf(count: number): void {
     if (this.protocol === 3) this.#head(TYPE.map, count);
     else this.#head(TYPE.array, count * 2);
@@ -253,7 +255,7 @@ export class RespWriter {
     this.#lineEnd();
   }
 
-  /** A simple string or an error is one line, so line ends within it become spaces. */
+  /** Writes a simple string or an error. These are single lines, so line breaks become spaces. */
   #line(type: number, text: string): void {
     const line = /[\r\n]/.test(text) ? text.replace(/[\r\n]+/g, ' ') : text;
     this.#ensureRoom(3 + line.length * 3);
@@ -270,7 +272,7 @@ export class RespWriter {
     this.#lineEnd();
   }
 
-  /** Writes `type`, a number that is not negative, and CR LF. */
+  /** Writes `type`, a non-negative number, and CR LF. */
   #head(type: number, value: number): void {
     this.#ensureRoom(HEAD_BYTES_MAX);
     this.#bytes[this.#length++] = type;
@@ -278,7 +280,7 @@ export class RespWriter {
     this.#lineEnd();
   }
 
-  /** Writes the digits of an integer at `at`; answers their number. */
+  /** Writes the digits of an integer at `at` and returns their count. */
   #digits(value: number, at: number): number {
     if (value < 10) {
       this.#bytes[at] = ZERO + value;
@@ -301,7 +303,7 @@ export class RespWriter {
     this.#bytes[this.#length++] = LF;
   }
 
-  /** Writes a part of a reply that is encoded already. */
+  /** Writes a part of a reply that is already encoded. */
   append(bytes: Uint8Array): void {
     this.#ensureRoom(bytes.length);
     if (bytes.length <= SHORT_BYTES_MAX) {

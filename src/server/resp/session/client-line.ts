@@ -6,9 +6,9 @@ import { isListening } from '../notify/channels.ts';
 import type { Session } from './session.ts';
 
 /**
- * One line of CLIENT LIST, with the fields of Redis in the same order, because tools split it at
- * blanks and `=`. Fields without a meaning here (transactions, subscriptions) have the value of an
- * idle Redis connection. lib-name and lib-ver come from Redis 7.2, the fields tot-… from Redis 8.
+ * Formats one line of CLIENT LIST, with the fields of Redis in the same order, because tools split
+ * it at spaces and `=`. Fields without a meaning here have the value of an idle Redis connection.
+ * lib-name and lib-ver come from Redis 7.2, the tot-… fields from Redis 8.
  */
 export function clientLine(session: Session, nowMs: number): string {
   const fields: readonly (readonly [name: string, value: string | number])[] = [
@@ -50,8 +50,8 @@ export function clientLine(session: Session, nowMs: number): string {
 }
 
 /**
- * The letters of Redis: P for who listens to channels, t for tracking (R: to a connection that is
- * gone, B: BCAST), e for no-evict, T for no-touch, N for none.
+ * Returns the Redis client flags: P for a subscriber, t for tracking (R: redirected to a closed
+ * connection, B: BCAST), e for no-evict, T for no-touch, N for none.
  */
 function flagsOf(session: Session): string {
   const { isNoEvict, isNoTouch, tracking } = session;

@@ -10,12 +10,12 @@ import { startTestServer } from '../test-resp-server.ts';
 import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 import { OwnSlots, SlotHabit } from './cluster-client-detection.ts';
 
-/** Slots up to 5460 are here, a third of all. */
+/** Keys in this node's slots: up to slot 5460, a third of the ring. */
 const OWN_KEYS = Array.from({ length: 3_000 }, (_, i) => `k${i}`).filter((key) => {
   return slotOf(Buffer.from(key)) <= 5_460;
 });
 
-/** What a habit is after these slots and a move. */
+/** Whether a client that accessed these slots is treated as a cluster client after a migration. */
 function isTakenForClusterClient(store: TestStore, slots: readonly number[]): boolean {
   const habit = new SlotHabit();
   const own = new OwnSlots(store);
@@ -24,7 +24,7 @@ function isTakenForClusterClient(store: TestStore, slots: readonly number[]): bo
   return habit.mayBeOutdated;
 }
 
-test('who asks for many slots, all of them here, routes by slots', () => {
+test('a client that uses many slots, all on this node, is a cluster client', () => {
   const store = new TestStore();
   const hundred = Array.from({ length: 100 }, (_, i) => i);
   equal(isTakenForClusterClient(store, hundred), true);
@@ -35,7 +35,7 @@ test('who asks for many slots, all of them here, routes by slots', () => {
   equal(isTakenForClusterClient(store, hundred), false, 'there is one node');
 });
 
-test('a client that routes by slots hears of a move by a command of its own', async (t) => {
+test('a cluster client gets MOVED after a migration, on a non-pipelined command', async (t) => {
   const { say, store, move, pause } = await clusterClient(t);
   equal(await say('GET k0'), '$-1');
   move();
@@ -54,7 +54,7 @@ test('a client that routes by slots hears of a move by a command of its own', as
   equal(await say(`INCR ${OWN_KEYS[2]}`), ':1');
 });
 
-test('a client that routes by slots is not told in a transaction', async (t) => {
+test('a cluster client gets no MOVED inside a transaction', async (t) => {
   const { say, move, pause } = await clusterClient(t);
   move();
   for (const line of ['MULTI', `SET ${OWN_KEYS[0]} 1`, 'EXEC']) {
@@ -63,10 +63,10 @@ test('a client that routes by slots is not told in a transaction', async (t) => 
   }
 });
 
-/** A connection that has sent enough keys of this node. `move` gives its slots to another one. */
+/** Opens a connection that is detected as a cluster client. `move` reassigns this node's slots. */
 async function clusterClient(t: TestContext) {
   const store = new TestStore();
-  // The server tells pipelines from single commands by pauses, so only the test moves its clock.
+  // The server distinguishes pipelines from single commands by pauses, so the test owns the clock.
   let nowMs = 0;
   const server = await startTestServer({
     store,

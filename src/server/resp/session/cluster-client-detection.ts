@@ -1,21 +1,23 @@
-// Finds cluster clients that do not say that they are one, so that they hear when slots have moved.
-// ioredis asks for the slots on a connection of its own, and those with its requests look like
-// those of a plain client. But all their keys belong to the node that they ask, which a plain
-// client does not manage for long.
+// Detects cluster clients that do not identify themselves, so that they can be redirected when
+// slots have moved. ioredis fetches the slot map on a separate connection, so its request
+// connections look like those of a non-cluster client. But all their keys belong to the node that
+// they contact, which a non-cluster client cannot keep up for long by chance.
 //
-// While this node still answers for slots that have moved, nothing tells such a client to look for
-// the others. So it gets MOVED once, for a command that came alone: within a pipeline some clients
-// pass the error on.
+// As long as this node still serves requests for slots that have moved, nothing prompts such a
+// client to refresh its slot map. So it gets MOVED once, for a command that arrived alone, because
+// within a pipeline some clients pass the error on to the application.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Store } from '../../../node/store.ts';
 
-/** When the keys of a plain client are so seldom all here: once in 10^15 connections. */
+/** Evidence threshold in nats. A non-cluster client reaches it once in 10^15 connections. */
 const SURE_NATS = 35;
-/** Commands that are looked at after a move. If this node is right for all, the client knows. */
+/**
+ * Number of commands checked after a migration. If all are for local slots, the client is current.
+ */
 const CHECKS = 50;
 
-/** The slots for which clients should ask this node. */
+/** The slots for which clients should contact this node. */
 export class OwnSlots {
   readonly #store: Store;
   readonly #isOwn = new Uint8Array(SLOT_COUNT);
@@ -31,7 +33,7 @@ export class OwnSlots {
     return this.#isOwn[slot] === 1;
   }
 
-  /** How unlikely it is that a key belongs here: the negative logarithm of the chance. */
+  /** The negative logarithm of the probability that a random key belongs to this node. */
   get nats(): number {
     this.#follow();
     return this.#nats;
@@ -51,9 +53,9 @@ export class OwnSlots {
   }
 }
 
-/** What is known of the client of one connection. */
+/** The cluster-client detection state of one connection. */
 export class SlotHabit {
-  /** The slots that it has asked for; undefined when it is decided what it is. */
+  /** The slots that the client has accessed; undefined once the client has been classified. */
   #slots: Set<Slot> | undefined = new Set();
   #nats = 0;
   #isClusterClient = false;
@@ -68,22 +70,24 @@ export class SlotHabit {
     return this.#checksLeft > 0;
   }
 
-  /** Call it with the slot of each key until it is decided. */
+  /** Records the slot of a key. Call it for each key until the client is classified. */
   note(slot: Slot, own: OwnSlots): void {
     if (this.#slots === undefined || this.#slots.has(slot)) return;
     this.#slots.add(slot);
     this.#nats += own.nats;
     this.#isClusterClient = own.has(slot) && this.#nats >= SURE_NATS;
-    // With one node everything belongs to it, and nothing can be learned.
+    // With a single node all slots are local, so nothing can be learned.
     if (this.#isClusterClient || !own.has(slot) || own.nats === 0) this.#slots = undefined;
   }
 
-  /** Call it when this node has given up slots. */
+  /** Restarts the checks. Call it when this node has given up slots. */
   afterMove(): void {
     if (this.#isClusterClient) this.#checksLeft = CHECKS;
   }
 
-  /** Looks at a command after a move: whether the client has to hear that `slot` is elsewhere. */
+  /**
+   * Checks a command after a migration. Returns whether the client must be redirected for `slot`.
+   */
   check(slot: Slot, own: OwnSlots): boolean {
     this.#checksLeft -= 1;
     return !own.has(slot);

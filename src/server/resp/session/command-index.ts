@@ -15,14 +15,16 @@ interface Known {
   readonly subcommands: ReadonlyMap<string, FoundCommand> | undefined;
 }
 
-/** No command has a longer name, so longer ones are not even converted to a string. */
+/**
+ * Maximum length of a command name. Longer names are rejected without being converted to a string.
+ */
 const NAME_BYTES_MAX = 32;
 const UNKNOWN: FoundCommand = { kind: 'unknown-command' };
 
 /**
- * Finds commands by the names that clients send, in any case. A failed search tells whether the
+ * Finds commands by the names that clients send, ignoring case. A failed lookup reports whether the
  * command or the subcommand is unknown, because clients match the two error texts. Every command
- * passes through here, so the results are created once, and a search in the usual spelling
+ * passes through here, so the results are preallocated, and a lookup in the usual spelling
  * allocates only one short string.
  */
 export class CommandIndex {
@@ -55,8 +57,8 @@ export class CommandIndex {
   }
 
   /**
-   * Finds the command that the first one or two arguments name. `args` is not empty. Without a
-   * second argument a command such as CLIENT is found itself.
+   * Finds the command that the first one or two arguments name. `args` must not be empty. Without a
+   * second argument, a container command such as CLIENT is itself the result.
    */
   find(args: readonly Buffer[]): FoundCommand {
     const name = args[0] as Buffer;

@@ -7,7 +7,7 @@ interface Group extends Link<Group> {
   readonly name: string;
 }
 
-test('finds what a Map finds, whatever comes and goes', () => {
+test('KeyGroups behaves like a Map under any sequence of additions and removals', () => {
   const step = fc.tuple(fc.boolean(), fc.nat(300));
   const property = fc.property(fc.array(step, { maxLength: 600 }), fc.nat(), (steps, seed) => {
     const groups = new KeyGroups<Group>(seed);
@@ -30,14 +30,14 @@ test('finds what a Map finds, whatever comes and goes', () => {
   fc.assert(property, { numRuns: 500 });
 });
 
-test('hashes of a hundred thousand usual keys hardly meet', () => {
+test('a hundred thousand typical keys have few hash collisions', () => {
   const hashes = new Set<number>();
   for (let i = 0; i < 100_000; i++) hashes.add(keyHash(Buffer.from(`user:${i}:session`)));
   // With 2^30 hash values a perfect hash has about five collisions here.
   assert.ok(hashes.size > 99_900);
 });
 
-test('long keys differ by their ends and their length', () => {
+test('the hash of a long key depends on its ends and its length', () => {
   const long = Buffer.alloc(1_000, 'k');
   const [first, last] = [Buffer.from(long), Buffer.from(long)];
   first[0] = 0;

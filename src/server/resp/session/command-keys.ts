@@ -1,13 +1,13 @@
-// Which arguments of a command are keys, and which groups of commands are running on each key.
-// command-order.ts decides with both which commands may run concurrently.
+// Finds the keys among a command's arguments, and tracks the groups of commands that are running on
+// each key. command-order.ts uses both to decide which commands may run concurrently.
 
 import type { Command } from './command.ts';
 
 const NONE: readonly Buffer[] = [];
 
 /**
- * Commands that must run alone: they access data without naming keys, listen, log in, or change
- * what the commands before and after them mean.
+ * Commands that must run alone: they access data without naming keys, subscribe, log in, or change
+ * the meaning of the commands around them.
  */
 const BARRIERS = new Set([
   ...['scan', 'keys', 'dbsize', 'randomkey', 'flushdb', 'flushall', 'wait', 'exec'],
@@ -15,11 +15,13 @@ const BARRIERS = new Set([
   ...['auth', 'hello', 'acl|setuser', 'acl|deluser', 'acl|load'],
   ...['client|tracking', 'client|caching'],
   ...['select', 'reset', 'multi', 'unwatch'],
-  // Messages of a channel must not overtake the answer that says that they will come.
+  // A channel's messages must not overtake the reply that confirms the subscription.
   ...['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 'punsubscribe', 'sunsubscribe'],
 ]);
 
-/** The keys among `args`, in order and with duplicates. The number of arguments was checked. */
+/**
+ * Returns the keys among `args`, in order and with duplicates. The arity must have been checked.
+ */
 export function keysOf(command: Command, args: readonly Buffer[]): readonly Buffer[] {
   const { first, last, step, countAt } = command.keys;
   if (first === 0) return NONE;
@@ -31,7 +33,10 @@ export function keysOf(command: Command, args: readonly Buffer[]): readonly Buff
   return keys;
 }
 
-/** None if the number is wrong, which the command itself says. */
+/**
+ * Returns the keys of a command with a key count; none for an invalid count, which the command
+ * itself reports.
+ */
 function countedKeys(args: readonly Buffer[], first: number, countAt: number): readonly Buffer[] {
   const count = Number((args[countAt] as Buffer).toString('latin1'));
   return count > 0 && first + count <= args.length ? args.slice(first, first + count) : NONE;
@@ -42,19 +47,19 @@ export function isBarrier(command: Command): boolean {
   return BARRIERS.has(command.name);
 }
 
-/** Whether `maxmemory` may delay or refuse the command. Function libraries are no keys. */
+/** Whether `maxmemory` may delay or reject the command. Function libraries do not count as keys. */
 export function addsData({ flags, keys }: Command): boolean {
   return keys.first !== 0 && flags.includes('denyoom');
 }
 
-/** An entry of the table, which links the entries of a bucket through `nextInBucket`. */
+/** A hash table entry. The entries of a bucket are linked through `nextInBucket`. */
 export interface Link<Self> {
   readonly hash: number;
   nextInBucket: Self | undefined;
 }
 
 const BUCKETS_LOG2_MIN = 6;
-/** Of a longer key only its first and last bytes and its length are hashed. */
+/** Maximum number of hashed bytes. For a longer key, only both ends and the length are hashed. */
 const HASHED_BYTES_MAX = 64;
 const FNV_START = 0x811c9dc5;
 const FNV_PRIME = 0x01000193;
@@ -67,7 +72,7 @@ const FNV_PRIME = 0x01000193;
  * A Map with the key as a string costs 500 ns for each command, mostly for rehashing while entries
  * come and go; this table costs 70 ns.
  *
- * The bucket also depends on `seed`, so that clients cannot choose keys that all fall into one.
+ * The bucket also depends on `seed`, so that clients cannot choose keys that all share a bucket.
  */
 export class KeyGroups<Group extends Link<Group>> {
   readonly #multiplier: number;
@@ -86,14 +91,14 @@ export class KeyGroups<Group extends Link<Group>> {
     return group;
   }
 
-  /** The table must not contain a group with this hash. */
+  /** Adds a group. The table must not already contain a group with the same hash. */
   add(group: Group): void {
     if (this.#count >= this.#buckets.length) this.#grow();
     this.#count++;
     this.#link(group);
   }
 
-  /** The table must contain `group`. */
+  /** Removes `group`, which must be in the table. */
   remove(group: Group): void {
     this.#count--;
     const bucket = this.#bucketOf(group.hash);
@@ -131,7 +136,7 @@ export class KeyGroups<Group extends Link<Group>> {
   }
 }
 
-/** FNV-1a, folded to 30 bits. */
+/** Returns the FNV-1a hash of a key, folded to 30 bits. */
 export function keyHash(key: Buffer): number {
   const { length } = key;
   let hash = FNV_START ^ length;

@@ -14,7 +14,7 @@ function wordsOf(line: string, count: number, word = WORD): Buffer[] {
     .concat(Array<Buffer>(count).fill(word));
 }
 
-test('only the commands that work in time slices take a million arguments', async () => {
+test('only time-sliced commands accept a million arguments', async () => {
   const client = new TestConnection(new TestStore());
   const names = shown(await client.run('COMMAND LIST FILTERBY PATTERN *')) as string[];
   const million = wordsOf('command', 1_000_000);
@@ -25,7 +25,7 @@ test('only the commands that work in time slices take a million arguments', asyn
   deepEqual(unlimited.sort(), ['del', 'exists', 'mget', 'mset', 'touch', 'unlink']);
 });
 
-test('a command is refused one argument beyond its maximum, with both numbers', async () => {
+test('one argument beyond the maximum is rejected, and the error gives both numbers', async () => {
   const client = new TestConnection(new TestStore());
   const reply = await client.runWords(wordsOf('COMMAND INFO', 999));
   equal((reply as readonly unknown[]).length, 999);
@@ -33,7 +33,7 @@ test('a command is refused one argument beyond its maximum, with both numbers', 
   match(refused, /^-ERR this COMMAND INFO has 1001 arguments; the maximum is 1000 .*TOO_LARGE\]$/);
 });
 
-test('names and options are limited in bytes, but the data of a client is not', async () => {
+test('names and options are limited in bytes, but client data is not', async () => {
   const client = new TestConnection(new TestStore());
   const large = Buffer.alloc(2_000_000, 'a');
   for (const line of ['SELECT', 'KEYS', 'ACL SETUSER', 'FUNCTION LOAD', 'CONFIG GET']) {
@@ -43,7 +43,7 @@ test('names and options are limited in bytes, but the data of a client is not', 
   equal(await client.runWords(wordsOf('PUBLISH channel', 1, large)), 0);
 });
 
-test('the limits also hold after MULTI and in scripts', async (t) => {
+test('the limits also apply after MULTI and in scripts', async (t) => {
   const client = new TestConnection(new TestStore());
   t.after(() => client.server.scripts.close());
   const script =
@@ -54,7 +54,7 @@ test('the limits also hold after MULTI and in scripts', async (t) => {
   match(String(shown(await client.run('EXEC'))), /^-EXECABORT/);
 });
 
-test('every command with a pattern refuses one that would take long to match', async () => {
+test('every command with a pattern rejects a pattern that is too slow to match', async () => {
   const client = new TestConnection(new TestStore());
   const pattern = Buffer.from(`*${'a'.repeat(8_000)}b*`);
   for (const line of [
@@ -79,7 +79,7 @@ test('ACL SETUSER hashes a limited number of passwords', async () => {
   match(String(shown(reply)), /more than 100 passwords/);
 });
 
-test('the names of a client are limited, whichever command sets them', async () => {
+test('client names are limited in length, whichever command sets them', async () => {
   const client = new TestConnection(new TestStore());
   for (const line of ['CLIENT SETNAME', 'CLIENT SETINFO LIB-NAME', 'HELLO 2 SETNAME']) {
     const reply = await client.runWords(wordsOf(line, 1, Buffer.alloc(1_025, 'a')));
@@ -87,7 +87,7 @@ test('the names of a client are limited, whichever command sets them', async () 
   }
 });
 
-test('a long list of channels arrives whole', async () => {
+test('a long list of channels is returned completely', async () => {
   const client = new TestConnection(new TestStore());
   const names = Array.from({ length: 20_001 }, (_, index) => `channel:${index}`);
   const subscriber = { listening: undefined, push: () => undefined };

@@ -14,7 +14,7 @@ const SCRIPTS = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'
 const SUBSCRIPTIONS = ['', 'p', 's'].flatMap((kind) => [`${kind}subscribe`, `${kind}unsubscribe`]);
 const COUNTS = ['pubsub|numsub', 'pubsub|shardnumsub', 'command|getkeys'];
 
-/** Arguments are the words after the name of the command. */
+/** Default maximum number of arguments, not counting the command name. */
 const DEFAULT_ARGUMENTS_MAX = 10_000;
 /** No command has a lower maximum. */
 const LOWEST_ARGUMENTS_MAX = 1_000;
@@ -26,9 +26,9 @@ const ARGUMENTS_MAX = new Map([
   ...each(['command|info', 'command|docs', 'config|get', 'info'], LOWEST_ARGUMENTS_MAX),
 ]);
 
-/** For commands without keys, whose arguments are names, options and rules. */
+/** Maximum size of commands without keys, whose arguments are names, options and rules. */
 const KEYLESS_BYTES_MAX = 1024 * 1024;
-/** These commands have no keys, but their arguments are the data of the client. */
+/** These commands have no keys, but their arguments are client data. */
 const CARRY_DATA = new Set([...SUBSCRIPTIONS, ...COUNTS, 'echo', 'ping', 'publish', 'script|load']);
 
 function each(names: readonly string[], maximum: number): (readonly [string, number])[] {

@@ -1,7 +1,7 @@
 // What COMMAND reports about a Redis command, without the function that runs it.
 
 export interface CommandSpec {
-  /** In lower case; a subcommand is `client|id`. */
+  /** The lower-case name; a subcommand is named like `client|id`. */
   readonly name: string;
   /** Number of arguments including the name; if negative, the minimum. */
   readonly arity: number;
@@ -18,11 +18,13 @@ export interface KeyPositions {
   readonly first: number;
   readonly last: number;
   readonly step: number;
-  /** Which argument says how many keys there are, from `first` on. */
+  /** Index of the argument that holds the number of keys, which start at `first`. */
   readonly countAt?: number;
   /** How the command accesses its keys: the flags of Redis' key specification. */
   readonly access?: readonly string[];
-  /** If the keys differ in how they are accessed: the groups of those that do not. */
+  /**
+   * If the keys are accessed in different ways, the groups of keys with the same kind of access.
+   */
   readonly parts?: readonly KeyPositions[];
 }
 

@@ -11,13 +11,13 @@ import type { Session } from './session.ts';
 
 export interface Command extends CommandSpec {
   readonly subcommands?: readonly Command[];
-  /** Absent if only the subcommands can be called. */
+  /** The command's handler; absent if only its subcommands can be called. */
   readonly run?: Handler;
 }
 
 /**
- * The number of arguments was checked. `args[0]` is the name as the client typed it; for a
- * subcommand `args[1]` is its name.
+ * Executes a command whose arity has been checked. `args[0]` is the name as the client typed it;
+ * for a subcommand, `args[1]` is the subcommand's name.
  */
 export type Handler = (call: Call) => Reply | Promise<Reply>;
 
@@ -27,9 +27,9 @@ export interface Call {
   readonly session: Session;
   readonly store: Store;
   readonly server: RespServerInfo;
-  /** Where it tells of changes to keys, if not at once. */
+  /** Receives the command's key change events, if they must not be published immediately. */
   readonly events?: EventSink;
-  /** The client keeps what it reads, and is told when that changes. */
+  /** Whether the client caches what it reads and must be notified of changes (CLIENT TRACKING). */
   readonly isTracked?: boolean;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number };
@@ -49,9 +49,9 @@ export interface KeySpec extends KeyPositions {
 }
 
 /**
- * A command as the tables in commands/ write it: flags, categories and tips are words in one
- * string. The facts are those of redis-server 7.0.15, and a test compares them with a running one;
- * the summaries are ours.
+ * A command definition in the tables in commands/: flags, categories and tips are space-separated
+ * strings. The metadata matches redis-server 7.0.15, which a test checks against a running server;
+ * the summaries are our own.
  */
 export interface Row {
   readonly name: string;
@@ -70,18 +70,23 @@ export interface Row {
 
 const NO_KEYS: KeySpec = { first: 0, last: 0, step: 0, access: [] };
 
-/** The first argument is the only key. */
+/** Returns the key specification of a command whose first argument is its only key. */
 export function oneKey(access: string, notes?: string): KeySpec {
   return { first: 1, last: 1, step: 1, access: words(access), notes };
 }
 
-/** The first argument is one key, and the second another, which is accessed differently. */
+/**
+ * Returns the key specification of a command with two leading keys that are accessed differently.
+ */
 export function twoKeys(first: string, second: string): KeySpec {
   const parts = [oneKey(first), { ...oneKey(second), first: 2, last: 2 }];
   return { first: 1, last: 2, step: 1, access: [], parts };
 }
 
-/** All arguments are keys, or with `step` 2 every other one. */
+/**
+ * Returns the key specification of a command in which every argument (or with `step` 2 every other
+ * argument) is a key.
+ */
 export function allKeys(access: string, step: 1 | 2 = 1): KeySpec {
   return { first: 1, last: -1, step, access: words(access) };
 }

@@ -3,20 +3,20 @@
 /** The calls of one command, by result. */
 export interface CallCounts {
   calls: number;
-  /** Calls that were refused before they began. */
+  /** Number of calls that were rejected before they started. */
   rejected: number;
   failed: number;
   /** Number of timed calls (every sixteenth), and their total time in milliseconds. */
   timed: number;
   timedMs: number;
-  /** Number of timed calls that took up to 2^i microseconds, but more than the entry before. */
+  /** Entry i counts the timed calls that took more than 2^(i-1) and at most 2^i microseconds. */
   readonly histogram: number[];
 }
 
 export interface RespCounters {
-  /** By the name of the command. */
+  /** Maps command names to their call counts. */
   readonly byCommand: Map<string, CallCounts>;
-  /** By the first word of the error. */
+  /** Maps the first word of an error to its count. */
   readonly errors: Map<string, number>;
   connectionsAccepted: number;
   connectionsRefused: number;
@@ -39,7 +39,7 @@ export function callsOf({ byCommand }: RespCounters, { name }: { name: string })
   return counts;
 }
 
-/** One of so many calls is timed, because reading the clock twice costs a tenth of a GET. */
+/** One call in this many is timed, because reading the clock twice costs a tenth of a GET. */
 export const CALLS_PER_TIMED = 16;
 
 /** Whether the next call of this command is timed. */

@@ -6,7 +6,7 @@ import { nodeClock } from '../../../host/node-clock.ts';
 import { testAccess } from '../../access/test-access.ts';
 import { startTestServer } from '../test-resp-server.ts';
 
-test('who loses a right is cut off from what the connection went on hearing', async () => {
+test('a subscriber that loses its permission is disconnected', async () => {
   const access = testAccess({ clock: nodeClock() });
   const server = await startTestServer({ access });
   const open = ['on', 'nopass', '+@all', '&news:*'];

@@ -1,5 +1,5 @@
-// Refuses commands that a user may not run, with the errors of Redis. Users who may do everything
-// never come here.
+// Rejects commands that a user may not run, with the errors of Redis. Users with full access skip
+// these checks.
 
 import type { ChannelUse, CommandUse, Denial, KeyUse, Rights } from '../../../access/rights.ts';
 import type { ByteSpan } from '../../../base/bytes.ts';
@@ -26,7 +26,9 @@ const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
   patterns: 'psubscribe',
   shardChannels: 'ssubscribe',
 };
-/** Those that name channels; the others end what one of these began. */
+/**
+ * Commands whose channels are checked. The unsubscribe commands only end existing subscriptions.
+ */
 const CHANNEL_COMMANDS = ['publish', 'spublish', ...Object.values(LISTENING_COMMANDS)];
 
 /** Commands that use the selected keyspace although they name no key, or may name none. */
@@ -36,7 +38,9 @@ const KEYSPACE_COMMANDS = new Set([
   ...['cluster|countkeysinslot', 'cluster|getkeysinslot'],
 ]);
 
-/** The error for a command that the user of the connection may not run; undefined if they may. */
+/**
+ * Returns the error for a command that the connection's user may not run, or undefined if allowed.
+ */
 export function deniedTo(command: Command, call: Call, context?: DeniedIn): Reply | undefined {
   if (command.flags.includes('no_auth')) return undefined;
   if (call.session.account.user === undefined) return NO_LOGIN;
@@ -46,7 +50,7 @@ export function deniedTo(command: Command, call: Call, context?: DeniedIn): Repl
   return error(`NOPERM this user has no permissions to run the '${command.name}' command`);
 }
 
-/** What the user of the connection lacks for this command, which ACL LOG then shows. */
+/** Returns the permission that the connection's user is missing, and records it for ACL LOG. */
 export function loggedDenial(command: Command, call: Call, context?: DeniedIn): Denial | undefined {
   const { server, session } = call;
   const { name, rights } = session.account;
@@ -62,7 +66,9 @@ export function loggedDenial(command: Command, call: Call, context?: DeniedIn): 
   return denial;
 }
 
-/** What a user lacks for this command; undefined if that is nothing. */
+/**
+ * Returns the permission that a user is missing for this command, or undefined if there is none.
+ */
 export function denialOf(
   rights: Rights,
   command: Command,
@@ -84,7 +90,7 @@ function keyspaceUses(
   hasKeys: boolean,
   { args, session, store }: Pick<Call, 'args' | 'session' | 'store'>,
 ): CommandUse['keyspaces'] {
-  // An argument that names no keyspace is left to the command, which refuses it.
+  // An argument that names no keyspace is ignored here, because the command itself rejects it.
   const named = (words: readonly Buffer[]) => {
     return words.flatMap((word) => {
       const text = word.toString();
@@ -119,18 +125,18 @@ function channelUses(name: string, args: readonly Buffer[]): ChannelUse[] {
   return channels.map((channel) => ({ channel, isPattern: name === 'psubscribe' }));
 }
 
-/** The keys of a command, and how it uses each. The number of arguments was checked. */
+/** Returns the keys of a command and how it uses each key. The arity must have been checked. */
 function keyUses(command: Command, args: readonly Buffer[]): KeyUse[] {
   const { parts = [command.keys] } = command.keys;
   return parts.flatMap((keys) => {
-    // The channels of a shard are in the slots of keys, and are none.
+    // Shard channels are assigned to slots like keys, but are not keys.
     if (keys.access?.includes('not_key')) return [];
     const use = useOf(command.name, keys, args);
     return keysOf({ ...command, keys }, args).map((key) => ({ key, ...use }));
   });
 }
 
-/** Two commands tell only by their options whether they read, or write. */
+/** Returns whether a command reads and writes its keys. For SET and BITFIELD the options decide. */
 function useOf(name: string, { access = [] }: KeyPositions, args: readonly Buffer[]) {
   const reads = access.includes('access');
   const writes = ['update', 'insert', 'delete'].some((use) => access.includes(use));
@@ -142,8 +148,8 @@ function useOf(name: string, { access = [] }: KeyPositions, args: readonly Buffe
 }
 
 /**
- * Whether the user of a connection has lost the right to what it goes on hearing: the messages of
- * its channels, which keys change, or with `isWatching` all commands.
+ * Whether the connection's user has lost the permission for something that it still receives:
+ * channel messages, key invalidations, or (with `isWatching`) the MONITOR stream.
  */
 export function hearsTooMuch(session: Session, isWatching: boolean): boolean {
   const { account, listening, tracking } = session;
@@ -163,7 +169,7 @@ export function hearsTooMuch(session: Session, isWatching: boolean): boolean {
   });
 }
 
-/** The same for a plain read or write. */
+/** Whether the connection's user may run a fast-path read or write on the key in `span`. */
 export function mayRunPlain(session: Session, command: PlainName, span: ByteSpan): boolean {
   const writes = command !== 'get' && command !== 'kv.get';
   const keys = [{ key: span.view(), reads: !writes, writes }];

@@ -1,6 +1,5 @@
-// What operators use to look into a running server, the same for all of its connections: the log of
-// slow commands (SLOWLOG), the keys that are asked for most, who watches all commands (MONITOR),
-// and a pause for clients (CLIENT PAUSE).
+// Tools with which operators inspect a running server, shared by all its connections: the slow log
+// (SLOWLOG), hot keys, command monitors (MONITOR), and client pauses (CLIENT PAUSE).
 
 import type { Clock } from '../../../host/host.ts';
 import type { CommandSpec } from './command-spec.ts';
@@ -18,25 +17,27 @@ export interface SlowCommand {
   readonly clientName: string;
 }
 
-/** Redis keeps as much of a slow command. */
+/** Maximum number of words, and bytes per word, stored for a slow command, as in Redis. */
 const WORDS_MAX = 32;
 const WORD_BYTES_MAX = 128;
-/** The log keeps no more entries, whatever slowlog-max-len says: each takes up to 10 KB. */
+/** Maximum number of entries regardless of slowlog-max-len, because each takes up to 10 KB. */
 const ENTRIES_MAX = 10_000;
-/** With a lower threshold most commands are slow, so that a sample of them would mislead. */
+/** Lowest threshold for sampling. Below it most commands are slow, so a sample would mislead. */
 const SAMPLED_US_MIN = 1_000;
-/** MONITOR shows so much of a command: quoting more would hold up other clients. */
+/**
+ * Maximum bytes of a command that MONITOR shows, because quoting more would delay other clients.
+ */
 const MONITORED_BYTES_MAX = 256 * 1024;
 const REDACTED = Buffer.from('(redacted)');
 const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
-/** They may write, although they do not have the flag. */
+/** Script commands, which may write although they do not have the `write` flag. */
 const SCRIPTS = ['eval', 'evalsha', 'fcall'];
 
 export class SlowLog {
-  /** Microseconds; a negative number turns the log off. */
+  /** The threshold in microseconds; a negative number disables the log. */
   slowerThanUs = 10_000;
   lengthMax = 128;
-  /** The latest ones last. */
+  /** The logged commands, oldest first. */
   #commands: SlowCommand[] = [];
   #nextId = 0;
   readonly #clock: Pick<Clock, 'wallMs'>;
@@ -49,7 +50,7 @@ export class SlowLog {
     return this.#commands.length;
   }
 
-  /** The latest ones first. */
+  /** Returns up to `count` entries, newest first. */
   latest(count: number): readonly SlowCommand[] {
     return this.#commands.toReversed().slice(0, count);
   }
@@ -58,7 +59,7 @@ export class SlowLog {
     this.#commands = [];
   }
 
-  /** Whether every command must be timed, those of the fast path too. */
+  /** Whether every command must be timed, including fast-path commands. */
   get isExhaustive(): boolean {
     return this.slowerThanUs >= 0 && this.slowerThanUs < SAMPLED_US_MIN;
   }
@@ -67,12 +68,12 @@ export class SlowLog {
     return this.slowerThanUs >= 0 && Math.round(tookMs * 1_000) >= this.slowerThanUs;
   }
 
-  /** Keeps a command that took long. Its arguments may change afterwards. */
+  /** Logs a command if it was slow. The arguments are copied, so they may change afterwards. */
   offer(args: readonly Buffer[], tookMs: number, session: Session): void {
     if (!this.isSlow(tookMs)) return;
     const name = wordAt(args, 0);
-    // WAIT takes as long as it is told. Redis logs the commands of a transaction instead of EXEC;
-    // here the commit is part of none of them, so EXEC is logged too if it is really slow.
+    // WAIT is slow by request. Redis logs the commands of a transaction instead of EXEC; here the
+    // commit belongs to none of those commands, so EXEC is logged too if it is really slow.
     if (name === 'wait' || (name === 'exec' && this.slowerThanUs === 0)) return;
     this.#commands.push({
       id: this.#nextId++,
@@ -98,7 +99,7 @@ export class Diagnostics {
   readonly slowLog: SlowLog;
   readonly hotKeys = new HotKeys();
   readonly rates = new RateMeter();
-  /** Connections that MONITOR watches with, and how each is told. */
+  /** Maps each connection that runs MONITOR to the function that sends it a line. */
   readonly #watchers = new Map<Session, (line: string) => void>();
   #pause: Pause | undefined;
 
@@ -106,7 +107,7 @@ export class Diagnostics {
     this.slowLog = new SlowLog(clock);
   }
 
-  /** Whether plain reads and writes must take the path of all other commands. */
+  /** Whether the fast path must be bypassed, so that diagnostics see every command. */
   get isAttentive(): boolean {
     return this.#watchers.size > 0 || this.#pause !== undefined || this.slowLog.isExhaustive;
   }
@@ -115,7 +116,7 @@ export class Diagnostics {
     return this.#watchers.size > 0;
   }
 
-  /** A promise if the command must wait for the end of a pause. */
+  /** Returns a promise if the command must wait for the end of a pause. */
   pauseOf(command: CommandSpec, session: Session): Promise<void> | undefined {
     const pause = this.#pause;
     return pause !== undefined && mustWait(command, session, pause) ? pause.over : undefined;
@@ -141,7 +142,9 @@ export class Diagnostics {
     this.#watchers.set(session, tell);
   }
 
-  /** A second pause makes the first one longer, or stricter, but never shorter. */
+  /**
+   * Pauses clients. A second pause can extend the first or make it stricter, but never shorten it.
+   */
   pause(clock: Clock, ms: number, isForWrites: boolean): void {
     const before = this.#pause;
     const nowMs = clock.monotonicMs();
@@ -153,7 +156,7 @@ export class Diagnostics {
       resolve();
     };
     this.#pause = { isForWrites: isForWrites && before?.isForWrites !== false, untilMs, over, end };
-    // What waits for the first one is asked again.
+    // Commands that waited for the previous pause are checked again.
     before?.end();
   }
 
@@ -168,7 +171,7 @@ function mustWait(command: CommandSpec, { transaction }: Session, { isForWrites 
   // CLIENT UNPAUSE must get through.
   if (command.name.startsWith('client')) return false;
   if (transaction === undefined) return !isForWrites || mayWrite(command);
-  // Between MULTI and EXEC nothing is carried out, and the order must stay.
+  // Commands between MULTI and EXEC are only queued, and must keep their order.
   if (command.name !== 'exec') return false;
   return !isForWrites || transaction.commands.some((queued) => mayWrite(queued.command));
 }
@@ -177,7 +180,9 @@ function mayWrite({ flags, name }: CommandSpec): boolean {
   return flags.includes('write') || SCRIPTS.includes(name);
 }
 
-/** `1700000000.123000 [0 127.0.0.1:50001] "set" "a" "1"`; `from` is the text in brackets. */
+/**
+ * Formats `1700000000.123000 [0 127.0.0.1:50001] "set" "a" "1"`; `from` is the text in brackets.
+ */
 export function monitorLine(args: readonly Buffer[], from: string, nowMs: number): string {
   const words: string[] = [];
   let leftBytes = MONITORED_BYTES_MAX;
@@ -190,7 +195,9 @@ export function monitorLine(args: readonly Buffer[], from: string, nowMs: number
   return `${(nowMs / 1_000).toFixed(6)} [${from}] ${words.join(' ')}`;
 }
 
-/** The arguments without user names and passwords, which Redis hides in the same places. */
+/**
+ * Returns the arguments with user names and passwords hidden, at the same positions as in Redis.
+ */
 function redacted(args: readonly Buffer[]): readonly Buffer[] {
   const hide = (isSecret: (at: number) => boolean) => {
     return args.map((word, at) => (isSecret(at) ? REDACTED : word));
@@ -209,7 +216,7 @@ function redacted(args: readonly Buffer[]): readonly Buffer[] {
   }
 }
 
-/** The beginning of an argument in lower case, to compare it with a name. */
+/** Returns the start of an argument in lower case, for comparison with a name. */
 function wordAt(args: readonly Buffer[], at: number): string {
   return args[at]?.toString('latin1', 0, WORD_BYTES_MAX).toLowerCase() ?? '';
 }
@@ -224,7 +231,7 @@ const ESCAPES: Readonly<Record<string, string>> = {
   '\b': '\\b',
 };
 
-/** In the notation of redis-cli: other bytes than printable ASCII as \x00. */
+/** Quotes a word as redis-cli does, with bytes outside printable ASCII escaped like \x00. */
 function quoted(word: Buffer): string {
   const text = word.toString('latin1').replace(/[^ !#-[\]-~]/g, (letter) => {
     return ESCAPES[letter] ?? `\\x${letter.charCodeAt(0).toString(16).padStart(2, '0')}`;
@@ -232,7 +239,7 @@ function quoted(word: Buffer): string {
   return `"${text}"`;
 }
 
-/** Copies of the arguments, as many and as long as Redis keeps them. */
+/** Returns copies of the arguments, truncated to the number and length that Redis stores. */
 function shortened(args: readonly Buffer[]): Buffer[] {
   const isLong = args.length > WORDS_MAX;
   const kept = isLong ? args.slice(0, WORDS_MAX - 1) : args;

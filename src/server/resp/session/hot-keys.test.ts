@@ -5,7 +5,7 @@ import { HotKeys } from './hot-keys.ts';
 
 const FIRST = 0 as KeyspaceNumber;
 
-test('the keys with most calls are found among many others', () => {
+test('the most frequently requested keys are found among many other keys', () => {
   const hot = new HotKeys();
   for (let round = 0; round < 20_000; round++) {
     hot.note(FIRST, Buffer.from(`key ${round}`));

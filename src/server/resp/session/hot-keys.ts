@@ -1,21 +1,21 @@
-// The keys that clients ask for most. Every sixteenth call of a command is looked at, the one that
-// is timed, so that counting costs next to nothing.
+// Tracks the keys that clients request most often. Only every sixteenth call of a command (the call
+// that is timed) is sampled, so counting costs almost nothing.
 //
-// Only as many keys are counted as may be among the first: when there are too many, those with the
-// fewest calls are forgotten.
+// The number of tracked keys is bounded: when there are too many, the keys with the fewest calls
+// are evicted.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 
 export interface HotKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
-  /** Number of calls that were looked at. */
+  /** Number of sampled calls. */
   readonly count: number;
 }
 
 const COUNTED_MAX = 1_024;
 const KEPT = 256;
-/** Longer keys are not counted: they would take too much memory. */
+/** Longer keys are not tracked, because they would take too much memory. */
 const KEY_BYTES_MAX = 1_024;
 
 export class HotKeys {
@@ -28,7 +28,7 @@ export class HotKeys {
     if (this.#counts.size > COUNTED_MAX) this.#counts = new Map(this.#most(KEPT, 2));
   }
 
-  /** The keys with the most calls since the last time, and begins anew. */
+  /** Returns the keys with the most calls since the previous take(), and resets the counts. */
   take(count: number): readonly HotKey[] {
     const most = this.#most(count);
     this.#counts.clear();
@@ -39,7 +39,10 @@ export class HotKeys {
     });
   }
 
-  /** Mostly nearly all keys have one call, and to sort them would cost more than to count them. */
+  /**
+   * Returns the most frequent keys. `callsMin` skips rare keys, because usually almost all keys
+   * have one call, and sorting them would cost more than counting them.
+   */
   #most(count: number, callsMin = 1): [name: string, count: number][] {
     const counted: [string, number][] = [];
     this.#counts.forEach((calls, name) => {

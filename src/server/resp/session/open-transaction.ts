@@ -16,11 +16,13 @@ export interface QueuedCommand {
 export interface WatchedKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
-  /** See versionOf() in staged-store.ts. */
+  /** The key's version; see versionOf() in staged-store.ts. */
   readonly version: string;
-  /** The writes that the key had seen. It reveals a value that was created and deleted since. */
+  /**
+   * The key's context at the time of WATCH. It reveals a value that was created and deleted since.
+   */
   readonly context: VersionVector;
-  /** The budget from which watchedBytes() were taken for it. */
+  /** The budget from which this key's watchedBytes() were reserved. */
   readonly memory: SharedBudget;
 }
 
@@ -34,9 +36,9 @@ export interface TransactionState {
 
 const QUEUED = simple('QUEUED');
 const FULL = error('ERR the commands since MULTI take too much memory: send them in several parts');
-/** What a queued argument takes beside its bytes. */
+/** Memory overhead of a queued argument, in addition to its bytes. */
 const ARGUMENT_BYTES = 150;
-/** Of all commands of one transaction. EXEC goes through them in one piece before it runs them. */
+/** Maximum number of words in one transaction, because EXEC scans them without pausing. */
 export const QUEUED_WORDS_MAX = 200_000;
 const TOO_MANY_WORDS = error(
   `ERR the commands since MULTI have more than ${QUEUED_WORDS_MAX} words: send them in several ` +
@@ -45,20 +47,23 @@ const TOO_MANY_WORDS = error(
 
 export class OpenTransaction {
   readonly commands: QueuedCommand[] = [];
-  /** A command was refused, so EXEC carries out none. */
+  /** Whether a command was rejected, in which case EXEC executes nothing. */
   isBroken = false;
-  /** The error of the first command that Kvorum lacks: some clients show only that of EXEC. */
+  /**
+   * The error of the first unsupported command, kept because some clients show only the error of
+   * EXEC.
+   */
   lack = '';
   readonly #memory: SharedBudget;
   #bytes = 0;
   #words = 0;
 
-  /** `memory`: for the queued commands of all connections. */
+  /** `memory` is the budget for the queued commands of all connections. */
   constructor(memory: SharedBudget) {
     this.#memory = memory;
   }
 
-  /** Keeps a copy of the command, because the received bytes are used again. */
+  /** Queues a copy of the command, because the receive buffer is reused. */
   queue(command: CommandSpec, args: readonly Buffer[]): Reply {
     this.#words += args.length;
     if (this.#words > QUEUED_WORDS_MAX) {
@@ -75,7 +80,7 @@ export class OpenTransaction {
     return QUEUED;
   }
 
-  /** Frees the memory. Call it when the transaction is over, or its connection is closed. */
+  /** Releases the memory. Call it when the transaction has finished or its connection is closed. */
   end(): void {
     this.#memory.take(-this.#bytes);
     this.#bytes = 0;
@@ -89,7 +94,9 @@ export function forgetTransaction(session: TransactionState): void {
   unwatchAll(session);
 }
 
-/** The memory of a watched key: a Buffer, its name in the map, its version and two entries. */
+/**
+ * Returns the memory of a watched key: a Buffer, its name in the map, its version and two entries.
+ */
 export function watchedBytes(key: Buffer): number {
   return 2 * key.length + 2 * ARGUMENT_BYTES;
 }
@@ -99,7 +106,9 @@ export function unwatchAll({ watched }: TransactionState): void {
   watched.clear();
 }
 
-/** A refused command is missing in the transaction of the connection, so EXEC does nothing. */
+/**
+ * Marks the connection's transaction as broken after a rejected command, so that EXEC does nothing.
+ */
 export function noteRefusal({ transaction }: TransactionState, refusal: Reply = null): void {
   if (transaction === undefined) return;
   transaction.isBroken = true;

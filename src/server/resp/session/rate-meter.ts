@@ -1,5 +1,5 @@
-// The present rates of commands and bytes, for the `instantaneous_…` fields of INFO. The server
-// samples its counters once a second, so commands pay nothing for it.
+// The current rates of commands and bytes, for the `instantaneous_…` fields of INFO. The server
+// samples its counters once a second, so this adds no cost to commands.
 
 import type { RespCounters } from './counters.ts';
 
@@ -16,13 +16,13 @@ export class RateMeter {
   perSecond: Amounts = { calls: 0, bytesIn: 0, bytesOut: 0 };
   #last: (Amounts & { readonly atMs: number }) | undefined;
 
-  /** `atMs` is monotonic time. */
+  /** Samples the counters at the monotonic time `atMs`. */
   sample(counters: RespCounters, atMs: number): void {
     const { bytesIn, bytesOut } = counters;
     const [last, now] = [this.#last, { calls: totalCalls(counters), bytesIn, bytesOut, atMs }];
     this.#last = now;
     if (last === undefined || atMs <= last.atMs) return;
-    // CONFIG RESETSTAT lowers the counters.
+    // Rates are clamped at zero, because CONFIG RESETSTAT lowers the counters.
     const rate = (name: keyof Amounts) => {
       return (1_000 * Math.max(0, now[name] - last[name])) / (atMs - last.atMs);
     };
@@ -30,7 +30,7 @@ export class RateMeter {
   }
 }
 
-/** The number of commands that have run, those of transactions and scripts included. */
+/** Returns the number of commands that have run, including commands in transactions and scripts. */
 export function totalCalls({ byCommand }: RespCounters): number {
   return byCommand.values().reduce((sum, { calls }) => sum + calls, 0);
 }

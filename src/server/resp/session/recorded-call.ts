@@ -1,6 +1,6 @@
 // Runs the handler of a command and records the call for INFO commandstats, LATENCY HISTOGRAM,
-// SLOWLOG and MONITOR. Commands of clients, of transactions and of scripts all pass through here;
-// commands that are refused or only queued do not.
+// SLOWLOG and MONITOR. Commands from clients, transactions and scripts all pass through here;
+// commands that are rejected or only queued do not.
 
 import { isError, type Reply } from '../protocol/reply.ts';
 import { StagedStore } from '../transactions/staged-store.ts';
@@ -11,11 +11,14 @@ import { monitorLine } from './diagnostics.ts';
 
 export type Caller = 'client' | 'transaction' | 'script';
 
-/** Redis shows these after they have run: SELECT in its new database, EXEC behind its commands. */
+/**
+ * MONITOR shows these commands after they have run, as in Redis: SELECT in its new database, EXEC
+ * after its commands.
+ */
 const SHOWN_AFTERWARDS = new Set(['select', 'exec', 'reset']);
 /**
- * As in Redis, looking at a key is no use of it. A new value has its own time, and the commands of
- * a script touch their own keys.
+ * Commands that do not update a key's access time. As in Redis, inspecting a key does not count as
+ * using it. A new value has its own timestamp, and a script's commands touch their own keys.
  */
 const NOT_TOUCHING = new Set([
   ...['set', 'setex', 'psetex', 'mset', 'kv.put'],
@@ -23,16 +26,18 @@ const NOT_TOUCHING = new Set([
   ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
   ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
 ]);
-/** The most that one transaction or script keeps for MONITOR until it commits. */
+/** Maximum MONITOR output that one transaction or script buffers until it commits. */
 const HELD_BYTES_MAX = 16 * 1024 * 1024;
-/** Statistics look at no more than so many keys of one command. */
+/** Maximum number of keys of one command that statistics sample. */
 const SAMPLED_KEYS_MAX = 1_024;
-/** Scripts can invent the first word of an error, so only the first words are counted apart. */
+/**
+ * Maximum number of distinct error prefixes that are counted, because scripts can invent prefixes.
+ */
 const ERROR_WORDS_MAX = 128;
 const ERROR_WORD_BYTES_MAX = 64;
 const heldBytes = new WeakMap<StagedStore, number>();
 
-/** Throws and rejects as the handler does. */
+/** Runs and records a command. Errors of the handler propagate unchanged. */
 export function runRecorded(command: Command, call: Call, caller: Caller): Reply | Promise<Reply> {
   const { args, server, session } = call;
   const { clock, counters, diagnostics } = server;
@@ -43,7 +48,7 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
   }
   if (call.store.limits.isOn) touchKeys(command, call);
   const fromMs = clock.monotonicMs();
-  /** Without a reply the handler has thrown. */
+  /** `reply` is undefined if the handler has thrown. */
   const finish = (reply?: Reply) => {
     const tookMs = clock.monotonicMs() - fromMs;
     const counts = callsOf(counters, command);
@@ -69,8 +74,8 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
 }
 
 /**
- * A transaction or a script runs again if another writer came first. Its commands are shown once,
- * when it has committed.
+ * Shows a command to MONITOR clients. A transaction or script is retried after a write conflict, so
+ * its commands are shown only once it has committed.
  */
 function showToMonitors(command: Command, call: Call, caller: Caller): void {
   const { args, server, session, store } = call;
@@ -104,7 +109,7 @@ export function sampleKeys(command: Command, { args }: Call): readonly Buffer[] 
 
 /** Counts `count` error replies with this text for INFO errorstats. */
 export function countError(counters: RespCounters, text: string, count: number): void {
-  // A line end or a colon in the word would add a field to INFO.
+  // A line break or a colon in the word would add a field to INFO.
   const [word = ''] = text
     .slice(0, ERROR_WORD_BYTES_MAX)
     .replace(/[#:\r\n]/g, '_')
@@ -113,7 +118,7 @@ export function countError(counters: RespCounters, text: string, count: number):
   counters.errorReplies += count;
   if (before !== undefined) counters.errors.set(word, before + count);
   else if (counters.errors.size < ERROR_WORDS_MAX) {
-    // A copy, because a part of a string keeps the whole string in memory.
+    // Copy the word, because a substring would keep the whole string in memory.
     counters.errors.set(Buffer.from(word).toString(), count);
   }
 }

@@ -1,5 +1,5 @@
-// What commands know besides the store: the state of their connection (Session), and of the server
-// (RespServerInfo) its limits, counters and connections, and how it identifies itself.
+// The state that commands can access besides the store: their connection (Session) and the server
+// (RespServerInfo), with its limits, counters, connections and identity.
 
 import type { Clock, Random } from '../../../host/host.ts';
 import type { AccessControl } from '../../access/access-control.ts';
@@ -16,39 +16,37 @@ import type { Session } from './session.ts';
 import type { SharedSettings } from './shared-settings.ts';
 import type { TransactionLines } from './transaction-lines.ts';
 
-/**
- * How commands for keys are answered of which this node is no primary: run-command.ts explains it.
- */
+/** How to handle commands on keys for which this node is not a primary; see run-command.ts. */
 export type Redirect = 'auto' | 'moved' | 'forward';
 
 export interface RespServerInfo {
-  /** For timeouts, as in WAIT. */
+  /** The clock for timeouts, as in WAIT. */
   readonly clock: Clock;
   readonly random: Random;
-  /** By the monotonic clock. */
+  /** The server's start time on the monotonic clock. */
   readonly startedAtMs: number;
   readonly port: number;
   readonly redirect: Redirect;
   readonly limits: RespLimits;
   readonly counters: RespCounters;
   readonly diagnostics: Diagnostics;
-  /** Who listens to which channels here. */
+  /** The pub/sub subscriptions on this node. */
   readonly channels: Channels;
-  /** What is told of changes to keys. */
+  /** The publisher of keyspace notifications. */
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
-  /** What CONFIG SET has changed, on any node. */
+  /** The settings that CONFIG SET has changed on any node. */
   readonly settings: SharedSettings;
   readonly access: AccessControl;
   readonly transactions: TransactionLines;
   readonly scripts: Scripts;
   readonly ownSlots: OwnSlots;
-  /** False while the node starts: then most commands get the error LOADING. */
+  /** Returns false while the node is starting; most commands then get the error LOADING. */
   isReady(): boolean;
   sessions(): Iterable<Session>;
   connectionCount(): number;
   /** Closes the connection of a session. */
   disconnect(session: Session): void;
-  /** Sends something that the client has not asked for. */
+  /** Sends an unsolicited reply to a client. */
   tell(session: Session, reply: Reply): void;
 }

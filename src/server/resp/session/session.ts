@@ -10,50 +10,55 @@ import type { TransactionState } from './open-transaction.ts';
 
 /**
  * The state of one connection: its protocol version, name and keyspace, whether the client
- * understands MOVED, and figures for CLIENT LIST.
+ * understands MOVED, and statistics for CLIENT LIST.
  */
 export interface Session extends Listener, TransactionState {
-  /** Unique in the cluster. */
+  /** The client id, unique in the cluster. */
   readonly id: number;
   readonly remoteAddress: string;
   readonly localAddress: string;
-  /** By the monotonic clock, like `lastActiveMs`. */
+  /** The connection time on the monotonic clock, like `lastActiveMs`. */
   readonly connectedAtMs: number;
-  /** Who this is, and what they may do. */
+  /** The connection's user and that user's permissions. */
   account: Account;
-  /** A password is being checked; nothing more is read from the client until that is over. */
+  /**
+   * Whether a password is being checked. No further commands are read until the check has finished.
+   */
   isLoggingIn: boolean;
   protocol: 2 | 3;
   name: string;
   libraryName: string;
   libraryVersion: string;
   keyspace: KeyspaceNumber;
-  /** The argument of the last SELECT if it was refused. */
+  /** The argument of the last SELECT if it was rejected. */
   refusedKeyspace: string | undefined;
   /** `skipping` applies while the command runs whose reply CLIENT REPLY SKIP suppresses. */
   replyMode: 'on' | 'off' | 'skip-next' | 'skipping';
   isNoEvict: boolean;
   isNoTouch: boolean;
-  /** Undefined unless the client keeps values itself and is told when they change. */
+  /** Undefined unless the client caches values and receives invalidations (CLIENT TRACKING). */
   tracking: Tracker | undefined;
   /** Calls `run` when the replies to all commands so far are written. */
   afterReplies(run: () => void): void;
   /**
-   * The client has sent CLUSTER SLOTS, CLUSTER SHARDS, READONLY or ASKING, so it understands MOVED.
+   * Whether the client has sent CLUSTER SLOTS, CLUSTER SHARDS, READONLY or ASKING, and so
+   * understands MOVED.
    */
   isClusterAware: boolean;
-  /** Tells whether the client routes by slots although it did not say so. */
+  /** Detects whether the client routes by slots although it did not say so. */
   readonly habit: SlotHabit;
-  /** No other command is under way on the connection, and none has arrived with the present one. */
+  /**
+   * Whether no other command is in flight on the connection and none arrived with the current one.
+   */
   isAlone: boolean;
   /**
    * `keyspace:slot@node id` of each MOVED that was sent. Each is sent once; later commands are
    * forwarded.
    */
   readonly movedFrom: Set<string>;
-  /** A request over HTTP, which cannot ask another node: it never gets MOVED. */
+  /** Whether this is an HTTP session, which cannot be redirected and so never gets MOVED. */
   isVisit: boolean;
-  /** Set if the client wants to be told when it should ask another node: see slot-notices.ts. */
+  /** Set if the client wants to be notified when it should switch nodes: see slot-notices.ts. */
   notices: Notices | undefined;
   /** The receipt of the last write of this connection, for WAIT. */
   lastReceipt: WriteReceipt | undefined;
@@ -64,17 +69,20 @@ export interface Session extends Listener, TransactionState {
   bytesOut: number;
   /** Set by QUIT: the connection closes when the replies so far are sent. */
   isQuitting: boolean;
-  /** The connection is closed, so long-running commands may stop. */
+  /** Whether the connection is closed, in which case long-running commands may stop. */
   isOver: boolean;
 }
 
 /**
- * What the client does when its node stops: it asks other nodes for the slots, or it connects to
- * the same address again.
+ * How the client reacts when its node stops: it switches to other nodes for the slots, or it
+ * reconnects to the same address.
  */
 export interface Notices {
   readonly how: 'asks-others' | 'reconnects';
-  /** Of the connection when it asked for notices; a client that reconnects has it again. */
+  /**
+   * The keyspace selected when the client asked for notices, which it gets again after
+   * reconnecting.
+   */
   readonly keyspace: KeyspaceNumber;
 }
 
@@ -116,7 +124,7 @@ export function newSession(
   };
 }
 
-/** CLIENT LIST has the names of all connections in one string. */
+/** Maximum length of a client name, because CLIENT LIST puts all names into one string. */
 const NAME_BYTES_MAX = 1_024;
 
 const NOT_A_NAME: Reply = error(
@@ -124,8 +132,8 @@ const NOT_A_NAME: Reply = error(
 );
 
 /**
- * Returns the error for a name that a client may not have. CLIENT LIST shows a client as one line
- * of fields separated by blanks, so a name with blanks gets the error `malformed`.
+ * Returns the error for an invalid client name. CLIENT LIST shows a client as one line of
+ * space-separated fields, so a name with spaces gets the error `malformed`.
  */
 export function checkClientName(name: string, malformed = NOT_A_NAME): Reply | undefined {
   if (name.length <= NAME_BYTES_MAX) return /^[!-~]*$/.test(name) ? undefined : malformed;
@@ -133,22 +141,27 @@ export function checkClientName(name: string, malformed = NOT_A_NAME): Reply | u
   return error(`ERR the name has ${size} (Use a shorter name.) [VALUE_TOO_LARGE]`);
 }
 
-/** What a connection has asked for. */
+/** The tracking options and state of a connection. */
 export interface Tracker {
-  /** The connection that is told instead, by its id; 0: this one. */
+  /** The id of the connection that receives the invalidations instead; 0 for this connection. */
   readonly redirect: number;
-  /** Undefined unless it hears of all keys that begin with one of these, read or not (BCAST). */
+  /**
+   * In BCAST mode, the prefixes of the keys that are tracked whether read or not; otherwise
+   * undefined.
+   */
   readonly prefixes: readonly string[] | undefined;
-  /** It tracks only the reads after CLIENT CACHING YES, or all but those after CACHING NO. */
+  /**
+   * `in` tracks only reads after CLIENT CACHING YES; `out` tracks all but those after CACHING NO.
+   */
   readonly choice: 'in' | 'out' | undefined;
-  /** It does not hear of its own writes. */
+  /** Whether the client is not notified of its own writes (NOLOOP). */
   readonly isNoLoop: boolean;
-  /** What CLIENT CACHING has said of the next command. */
+  /** The CLIENT CACHING setting for the next command. */
   caching: boolean | undefined;
-  /** The connection that was to be told is gone. */
+  /** Whether the redirect target has disconnected. */
   isBroken: boolean;
-  /** It was told that all keys have changed, and has read none since. */
+  /** Whether all the client's keys were invalidated and it has read none since. */
   hasNothing: boolean;
-  /** By key: the write that the client knows of, and need not hear of again. */
+  /** Maps each key to the write that the client already knows and needs no invalidation for. */
   readonly known: Map<string, string>;
 }

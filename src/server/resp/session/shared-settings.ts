@@ -1,10 +1,11 @@
 // The parameters that CONFIG SET has changed, replicated to the servers of all nodes. A client
-// speaks to one node and means the cluster, so a node that restarts, joins or was cut off must
-// learn them too. As in Redis they are not stored: they last while at least one node is running.
+// sends the command to one node but means the cluster, so a node that restarts, joins or was
+// partitioned must learn them too. As in Redis they are not persisted: they last while at least one
+// node is running.
 //
 // Each parameter is a last-writer-wins register. A node exchanges all registers with each other
 // member once, and again after any of its registers has changed; it repeats an exchange until the
-// member answers. So CONFIG SET needs no quorum, and an idle cluster sends nothing.
+// member responds. So CONFIG SET needs no quorum, and an idle cluster sends nothing.
 //
 //   7 settings  (bytes name │ bytes value │ varint time)*   → the same, after the merge
 
@@ -25,7 +26,7 @@ interface Server {
 
 export const NOTIFY = 'notify-keyspace-events';
 
-/** Puts a valid value into effect. */
+/** Maps each parameter to the function that applies a valid value. */
 const SETTERS: Readonly<Record<string, (server: Server, value: string) => void>> = {
   [NOTIFY]: ({ events }, value) => {
     events.classes = eventClassesIn(value) ?? events.classes;
@@ -43,14 +44,19 @@ const SETTERS: Readonly<Record<string, (server: Server, value: string) => void>>
 
 interface Register {
   readonly value: string;
-  /** Common time of the CONFIG SET in milliseconds; later than that of the value it replaced. */
+  /**
+   * Cluster time of the CONFIG SET in milliseconds; always later than that of the replaced value.
+   */
   readonly timeMs: number;
 }
 
 const SETTINGS = 7;
 /** Interval between attempts to reach the members that are not in sync. */
 const RETRY_MS = 1_000;
-/** The same until the first member has answered, because the node is about to serve. */
+/**
+ * Retry interval until the first member has responded. It is short because the node is about to
+ * serve.
+ */
 const FIRST_RETRY_MS = 50;
 const FIRST_RETRIES = 200;
 
@@ -88,19 +94,21 @@ export class SharedSettings {
     this.#timer?.cancel();
   }
 
-  /** Changes a parameter on this node. sync() or the next retry brings it to the other nodes. */
+  /**
+   * Changes a parameter on this node. sync() or the next retry propagates it to the other nodes.
+   */
   set(name: string, value: string): void {
     const timeMs = Math.max(this.#store.wallMs(), (this.#registers.get(name)?.timeMs ?? 0) + 1);
     this.#merge(name, { value, timeMs });
   }
 
-  /** Exchanges the registers with the live members; resolves when they answer or time out. */
+  /** Exchanges the registers with the live members; resolves when they respond or time out. */
   async sync(): Promise<void> {
     const behind = this.#store.servers.reachable.filter((number) => !this.#inSync.has(number));
     await Promise.all(behind.map((number) => this.#exchangeWith(number)));
   }
 
-  /** Answers another server; undefined if it asks about something else. Throws BAD_BYTES. */
+  /** Handles a settings request from another node; undefined for other kinds. Throws BAD_BYTES. */
   answer(question: Buffer): Buffer | undefined {
     if (question[0] !== SETTINGS) return undefined;
     this.#mergeAll(question.subarray(1));
@@ -146,7 +154,7 @@ export class SharedSettings {
     }
   }
 
-  /** Ignores parameters that only a later release knows. */
+  /** Applies a register if it is newer. Parameters that only a later release knows are ignored. */
   #merge(name: string, register: Register): void {
     if (!Object.hasOwn(SETTERS, name) || !isLater(register, this.#registers.get(name))) return;
     this.#registers.set(name, register);

@@ -1,5 +1,5 @@
-// These tests count work instead of measuring it: the clock of the server advances by a millisecond
-// whenever it is read, and the work that happens in each turn of the event loop is recorded.
+// These tests count work instead of timing it: the server's clock advances by a millisecond
+// whenever it is read, and the work done in each event-loop tick is recorded.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { connect } from 'node:net';
@@ -10,14 +10,14 @@ import { startTestServer } from '../test-resp-server.ts';
 import { SLICE_MS, TimeSlices, TurnWorkQuota } from './time-slices.ts';
 
 function tickingClock(t: TestContext): Clock {
-  // The timers of the clock do not keep the process alive.
+  // The interval keeps the process alive, because the clock's timers do not.
   const awake = setInterval(() => undefined, 1_000);
   t.after(() => clearInterval(awake));
   let nowMs = 0;
   return { ...nodeClock(), monotonicMs: () => nowMs++ };
 }
 
-/** The greatest increase of `counter` within one turn of the event loop, until `work` has ended. */
+/** Returns the largest increase of `counter` within one event-loop tick while `work` runs. */
 async function maxPerTurn(counter: () => number, work: () => Promise<unknown>): Promise<number> {
   let [before, maximum, isOver] = [counter(), 0, false];
   const done = work().finally(() => {
@@ -50,7 +50,7 @@ test('a filter pauses after each slice, and keeps the order', async (t) => {
   ok(maximum <= 2 * SLICE_MS, `${maximum} items in one turn`);
 });
 
-test('a pipeline of commands that answer at once lets others in between', async (t) => {
+test('a pipeline of synchronous commands yields to other clients', async (t) => {
   const server = await startTestServer({ clock: tickingClock(t) });
   t.after(() => server.close());
   const numbers = Array.from({ length: 2_000 }, (_, index) => 1_000 + index);
@@ -62,7 +62,7 @@ test('a pipeline of commands that answer at once lets others in between', async 
   ok(maximum <= 4 * SLICE_MS, `${maximum} commands in one turn`);
 });
 
-test('so do commands that have waited behind another, and they keep their order', async (t) => {
+test('commands that waited behind another also yield, and keep their order', async (t) => {
   const server = await startTestServer({ clock: tickingClock(t) });
   t.after(() => server.close());
   // Quick writes widen the window, so that many commands can wait behind the pause.

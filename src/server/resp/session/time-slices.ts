@@ -1,9 +1,9 @@
 // Lets a long loop share the event loop: after a few milliseconds of work it waits for the next
-// turn, so that other clients and the heartbeats of other nodes are served in between.
+// tick, so that other clients and the heartbeats of other nodes are served in between.
 
 import type { Clock } from '../../../host/host.ts';
 
-/** The event loop is released after this time. */
+/** Length of a time slice, after which long-running work yields to the event loop. */
 export const SLICE_MS = 4;
 
 export class TimeSlices {
@@ -16,15 +16,13 @@ export class TimeSlices {
     this.#sinceMs = clock.monotonicMs();
   }
 
-  /**
-   * Undefined while the time slice lasts; otherwise a promise for the next turn of the event loop.
-   */
+  /** Returns undefined while the time slice lasts, and otherwise a promise for the next tick. */
   next(): Promise<void> | undefined {
     if (this.#turn !== undefined) return this.#turn;
     return this.#clock.monotonicMs() - this.#sinceMs >= SLICE_MS ? this.nextTurn() : undefined;
   }
 
-  /** Ends the present slice. The next one begins in a later turn of the event loop. */
+  /** Ends the current slice. The next slice begins in a later event-loop tick. */
   nextTurn(): Promise<void> {
     const clock = this.#clock;
     this.#turn ??= new Promise((resolve) => {
@@ -37,7 +35,7 @@ export class TimeSlices {
     return this.#turn;
   }
 
-  /** Like Array.filter, but it waits for the next turn whenever the slice is used up. */
+  /** Like Array.filter, but waits for the next tick whenever the slice is used up. */
   async filter<Item>(items: Iterable<Item>, isWanted: (item: Item) => boolean): Promise<Item[]> {
     const wanted: Item[] = [];
     for (const item of items) {
@@ -50,17 +48,17 @@ export class TimeSlices {
 }
 
 /**
- * A quota of SLICE_MS for many pieces of work that cannot pause, such as scripts. When they have
- * used it up, the others wait for the end of the turn, in the order of their arrival.
+ * A quota of SLICE_MS shared by many pieces of work that cannot pause, such as scripts. Once it is
+ * used up, further work waits for the end of the tick, in order of arrival.
  *
- * Only their own work is charged. SharedTimeSlice counts all time that passes in a turn, so with it
- * the plain commands of a busy node would delay even the shortest transaction.
+ * Only the time of the work itself is charged. SharedTimeSlice counts all time that passes in a
+ * tick, so with it the fast-path commands of a busy node would delay even the shortest transaction.
  */
 export class TurnWorkQuota {
   #workedMs = 0;
   #turnEnd: Promise<void> | undefined;
 
-  /** Only the time until `work` returns is counted. */
+  /** Runs `work` once quota is available. Only the synchronous part of `work` is charged. */
   async run<Result>(clock: Clock, work: () => Promise<Result>): Promise<Result> {
     while (this.#workedMs >= SLICE_MS) {
       this.#turnEnd ??= new Promise((resolve) => {

@@ -61,7 +61,7 @@ test('short commands that create large values end a transaction before the commi
   const { ask } = connect();
   await ask('MULTI');
   for (let key = 0; key < 500; key++) await ask(`SETRANGE {a}${key} 16000000 x`);
-  // What is left to write would be small enough.
+  // After these deletes, the remaining writes would be small enough to commit.
   for (let key = 1; key < 500; key++) await ask(`DEL {a}${key}`);
   match(await ask('EXEC'), /^-ERR a transaction or script holds values of more than/);
   equal(await ask('EXISTS {a}0'), '0');

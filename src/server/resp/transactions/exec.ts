@@ -1,4 +1,4 @@
-// EXEC: runs the queued commands, and writes what they have changed, all of it together.
+// EXEC: runs the queued commands and commits their changes atomically.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { slotOf } from '../../../ring/slot.ts';
@@ -12,7 +12,9 @@ import { runRecorded } from '../session/recorded-call.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { atomically } from './attempts.ts';
 
-/** The replies are kept until the commit, and are then written in one piece. */
+/**
+ * Limits for the replies of a transaction, which are buffered until the commit and sent together.
+ */
 const REPLY_BYTES_MAX = 128 * 1024 * 1024;
 const REPLY_ITEMS_MAX = 500_000;
 
@@ -23,7 +25,7 @@ const CROSS_SLOT = error(
 );
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
 
-/** Answers EXEC. Rejects as Store.get and Store.transact. */
+/** Runs EXEC. Rejects with the errors of Store.get and Store.transact. */
 export async function exec(
   call: Call,
   { commands, isBroken, lack }: OpenTransaction,
@@ -55,7 +57,7 @@ export async function exec(
   });
 }
 
-/** An error of one command does not keep the others from running, as in Redis. */
+/** Runs the queued commands. As in Redis, an error in one command does not stop the others. */
 async function runAll(call: Call, commands: readonly QueuedCommand[]): Promise<readonly Reply[]> {
   const replies: Reply[] = [];
   const slices = new TimeSlices(call.server.clock);
@@ -77,7 +79,7 @@ function repliesTooLarge(): KvorumError {
   return new KvorumError('VALUE_TOO_LARGE', `the replies of EXEC have more than ${size}`, fix);
 }
 
-/** The number of values in a reply, at all depths. */
+/** Counts the values in a reply, at all depths. */
 function countItems(reply: Reply): number {
   return childrenOf(reply).reduce((sum: number, child) => sum + countItems(child), 1);
 }
@@ -88,7 +90,9 @@ function childrenOf(reply: Reply): readonly Reply[] {
   return reply.kind === 'map' ? reply.entries : reply.kind === 'set' ? reply.items : [];
 }
 
-/** Messages leave when the transaction is written: they cannot be taken back. */
+/**
+ * Publishes the transaction's messages. This follows the commit, because they cannot be taken back.
+ */
 async function publish(
   call: Call,
   commands: readonly QueuedCommand[],
@@ -111,9 +115,10 @@ function isMessage({ command }: QueuedCommand): boolean {
 async function run(call: Call, { command, args }: QueuedCommand): Promise<Reply> {
   const here = { ...call, args };
   try {
-    // The user may have lost a right since the command was queued.
+    // The user may have lost a permission since the command was queued.
     const denied = call.session.account.mayAll ? undefined : deniedTo(command, here, 'multi');
-    // A streamed reply reads keys while it is sent, but the next command may change them.
+    // Collect a streamed reply now, because it reads keys lazily and the next command may change
+    // them.
     return denied ?? (await wholeReply(await runRecorded(command, here, 'transaction')));
   } catch (thrown) {
     const reply = replyOfThrown(thrown);

@@ -14,13 +14,13 @@ function found(text: string, counter: number) {
   >;
 }
 
-test('a version tells apart what was written, and what others have added to a counter', () => {
+test('a version changes with a new write and with concurrent counter increments', () => {
   equal(versionOf(found('5', 1)), versionOf(found('5', 1)));
   notEqual(versionOf(found('5', 1)), versionOf(found('5', 2)));
   notEqual(versionOf(found('5', 1)), versionOf(found('7', 1)));
 });
 
-test('a key that was read stays there in a transaction, although the clock is ahead', async () => {
+test('a key that was read does not expire within the transaction', async () => {
   const store = new NodeStore();
   const client = new TestConnection(store);
   const ask = async (line: string) => String(shown(await client.run(line)));
@@ -35,7 +35,7 @@ test('a key that was read stays there in a transaction, although the clock is ah
   equal(await ask('EXEC'), ',held,5,held!');
 });
 
-test('a transaction that writes more than fits together hears so', async () => {
+test('a transaction whose writes are too large fails with an explanation', async () => {
   const client = new TestConnection(new NodeStore());
   const ask = async (...words: readonly string[]) => {
     return String(shown(await client.runWords(words.map((word) => Buffer.from(word)))));

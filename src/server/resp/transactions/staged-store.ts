@@ -1,7 +1,7 @@
-// The store as the commands of a transaction see it. It reads each key once, keeps what they write,
-// and shows it to the commands after them. Nothing is written before commit(), which changes all
-// keys together, or none if somebody else has written one of them since it was read. So the
-// commands are the same as outside of transactions.
+// The store as the commands of a transaction see it. It reads each key once, buffers their writes,
+// and makes those visible to later commands. Nothing is written before commit(), which changes all
+// keys atomically, or none if another client has written one of them since it was read. So the same
+// command code runs inside and outside of transactions.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -30,18 +30,21 @@ type KnownOutcome = Exclude<GetOutcome, NoAnswer>;
 
 interface StagedKey {
   readonly key: Buffer;
-  /** As it was read. */
+  /** The outcome of the original read. */
   readonly read: KnownOutcome;
-  /** As the commands so far have left it. */
+  /** The values after the commands that have run so far. */
   live: readonly LiveValue[];
-  /** Another object after each write, which tells whether somebody knows the present state. */
+  /**
+   * A new object after each write, so that identity shows whether a caller has seen the current
+   * state.
+   */
   context: VersionVector;
   isChanged: boolean;
   /** Whether a command has deleted the key unconditionally and found no value. */
   isDeletedInVain?: true;
 }
 
-/** Of writes that nobody has stored yet. */
+/** The receipt of staged writes, which no node has stored yet. */
 const NO_RECEIPT: WriteReceipt = {
   nodes: [],
   fallbacks: [],
@@ -63,14 +66,14 @@ export class StagedStore implements Store {
   readonly #keyspace: Keyspace;
   #slot: Slot | undefined;
   readonly #keys = new Map<string, StagedKey>();
-  /** Of writes, so that none has the dot of another. */
+  /** Number of staged writes, which gives each a unique dot. */
   #writes = 0;
-  /** Size of the values in `#keys`. Once it exceeds its limit, the transaction is refused. */
+  /** Size of the values in `#keys`. Once it exceeds its limit, the transaction is rejected. */
   #heldBytes = 0;
-  /** What cannot be taken back, for when everything is written. */
+  /** Side effects that cannot be undone, to be run after the commit. */
   readonly later: (() => void)[] = [];
 
-  /** Without a `slot`, the first key decides. */
+  /** If `slot` is undefined, the first key determines it. */
   constructor(store: Store, keyspace: KeyspaceNumber, slot: Slot | undefined) {
     this.#store = store;
     this.#keyspace = store.keyspaces.find(({ number }) => number === keyspace) as Keyspace;
@@ -78,8 +81,8 @@ export class StagedStore implements Store {
   }
 
   /**
-   * Reads keys side by side, from a quorum even if the keyspace reads fewer copies. Returns the
-   * outcome of one that could not be read. Throws as Store.get.
+   * Reads keys concurrently, from a quorum even if the keyspace reads fewer replicas. Returns the
+   * outcome of a key that could not be read, if any. Throws the errors of Store.get.
    */
   async load(keys: Iterable<Buffer>): Promise<NoAnswer | undefined> {
     const wanted = new Map([...keys].map((key) => [nameOf(key), key]));
@@ -87,7 +90,7 @@ export class StagedStore implements Store {
     return outcomes.find((outcome) => outcome !== undefined);
   }
 
-  /** At once if the key was loaded before. */
+  /** Loads one key. Returns synchronously if the key is already loaded. */
   #load(key: Buffer): MaybePromise<NoAnswer | undefined> {
     const name = nameOf(key);
     if (this.#keys.has(name)) return undefined;
@@ -105,7 +108,10 @@ export class StagedStore implements Store {
     });
   }
 
-  /** Counts so many more bytes of values. Throws VALUE_TOO_LARGE if there are or were too many. */
+  /**
+   * Accounts for additional value bytes. Throws VALUE_TOO_LARGE if the limit is or ever was
+   * exceeded.
+   */
   #hold(bytes: number): void {
     if (this.#heldBytes <= HELD_BYTES_MAX) this.#heldBytes += bytes;
     if (this.#heldBytes <= HELD_BYTES_MAX) return;
@@ -113,12 +119,12 @@ export class StagedStore implements Store {
     throw new KvorumError('VALUE_TOO_LARGE', why, 'Nothing was written. Use fewer keys at a time.');
   }
 
-  /** Whether the keys of this slot can change together with those before. */
+  /** Whether keys of this slot can be committed together with the keys used so far. */
   mayUse(slot: Slot): boolean {
     return this.#slot === undefined || this.#slot === slot;
   }
 
-  /** Answers a function that takes back what the commands after this have done. */
+  /** Returns a function that rolls back everything staged after this call. */
   checkpoint(): () => void {
     const before = new Map([...this.#keys].map(([name, staged]) => [name, { ...staged }]));
     const { length } = this.later;
@@ -131,7 +137,7 @@ export class StagedStore implements Store {
     };
   }
 
-  /** The version of a key that was loaded. */
+  /** Returns the version of a key that has been loaded. */
   versionOf(key: Buffer): string {
     return versionOf((this.#keys.get(nameOf(key)) as StagedKey).read);
   }
@@ -152,8 +158,9 @@ export class StagedStore implements Store {
   }
 
   /**
-   * The time by which values of the key expire. It does not reach the end of what was read: that
-   * was there by the clock of the node that read it, which decides, and the one here may be ahead.
+   * Returns the time against which the key's values expire. It stays before the expiry of the
+   * values that were read, because the reading node's clock decides that they are live, and the
+   * local clock may be ahead.
    */
   #timeOf({ read }: StagedKey): number {
     const values = read.kind === 'found' ? read.values : [];
@@ -174,8 +181,7 @@ export class StagedStore implements Store {
     this.#hold(0);
     const staged = this.#keys.get(nameOf(asked.key)) as StagedKey;
     const { context } = staged.read;
-    // What this transaction has written itself has no place in a context, so they are compared as
-    // objects.
+    // Staged writes do not appear in a context, so contexts are compared by identity.
     const isUnchanged = condition === 'unchanged' && known === staged.context;
     if (condition === 'unchanged' && !isUnchanged) {
       return { kind: 'condition-failed', previous: staged.live[0] };
@@ -192,7 +198,7 @@ export class StagedStore implements Store {
     const dot = { actor: 0, counter: this.#writes } as LiveValue['dot'];
     const { expiresAt, previous } = decision;
     this.#hold(decision.value.length - (staged.isChanged ? bytesOfValues(staged.live) : 0));
-    // A copy, because the words of a command may be views of a buffer that is used again.
+    // Copy the value, because command arguments may be views of a buffer that is reused.
     const value = Buffer.from(decision.value);
     staged.live = decision.isTombstone ? [] : [{ value, expiresAt, dot, time: this.#writes }];
     staged.context = [...context];
@@ -200,7 +206,7 @@ export class StagedStore implements Store {
     return { kind: 'ok', dot, context: staged.context, previous, receipt: NO_RECEIPT };
   }
 
-  /** MSETNX: all of them, or none if one exists. */
+  /** Stages an MSETNX: writes all keys, or none if any of them exists. */
   async #putAll(
     keyspace: KeyspaceNumber,
     puts: readonly { readonly key: Buffer; readonly value: Buffer }[],
@@ -216,7 +222,10 @@ export class StagedStore implements Store {
     return (await Promise.all(written))[0] as WriteOutcome;
   }
 
-  /** Only the keys of one slot can change together. */
+  /**
+   * Loads the request's key. Throws if it is in another slot, because a transaction covers one
+   * slot.
+   */
   #loadHere({ keyspace, key }: GetRequest | WriteRequest): MaybePromise<NoAnswer | undefined> {
     const slot = slotOf(key);
     this.#slot ??= slot;
@@ -226,8 +235,8 @@ export class StagedStore implements Store {
   }
 
   /**
-   * Writes what has changed, if nobody else has written any of the keys. Undefined: there was
-   * nothing to write, and nothing to check. Throws as Store.transact.
+   * Writes the changes unless another client has written any of the keys. Returns undefined if
+   * there was nothing to write or check. Throws the errors of Store.transact.
    */
   async commit(willRetry: boolean): Promise<WriteOutcome | undefined> {
     this.#hold(0);
@@ -240,12 +249,14 @@ export class StagedStore implements Store {
     if (!isAlone || this.#keyspace.conflictRule === 'latest') {
       return await this.#store.transact({ keyspace, items }, willRetry);
     }
-    // Where siblings are kept there are no transactions of several keys.
+    // Keyspaces that keep siblings have no multi-key transactions, so use a conditional write.
     const { change, ...read } = first as TransactionItem & { readonly change: Change };
     return await this.#store.write({ keyspace, ...read, change, condition: 'unchanged' });
   }
 
-  /** Several changes are first stored as one value, the intent of the transaction. */
+  /**
+   * Throws if the changes are too large, because they are first stored as one value, the intent.
+   */
   #refuseTooMuch(items: readonly TransactionItem[]): void {
     const { limits, name } = this.#keyspace;
     const puts = items.flatMap(({ key, change }) => {
@@ -271,7 +282,7 @@ export class StagedStore implements Store {
         change: { kind: 'put', value: value.value, expiresAt: value.expiresAt },
       };
     }
-    // A value that the read has missed may arrive later, and must find a tombstone.
+    // A value that the read has missed may arrive later, and must then find a tombstone.
     const isNeeded = (isChanged && read.kind === 'found') || mayMissWrites(this.#keyspace);
     return { key, context, change: isNeeded ? { kind: 'delete' } : undefined };
   }
@@ -317,12 +328,12 @@ export class StagedStore implements Store {
   wallMs: Store['wallMs'] = () => this.#store.wallMs();
 }
 
-/** A longer value is no counter. */
+/** A longer value cannot be a counter. */
 const DIGITS_MAX = 40;
 
 /**
- * Tells one state of a key from every other: the names of the writes that it shows. A counter may
- * keep its name when what another node has added arrives, so its value belongs to the version.
+ * Returns a string that identifies the state of a key: the dots of its values. A counter may keep
+ * its dot when another node's increments arrive, so its value is part of the version too.
  */
 export function versionOf(read: KnownOutcome): string {
   if (read.kind === 'missing') return '';
