@@ -15,7 +15,7 @@ import { UsageError } from './usage-error.ts';
 
 const HELP = `npm run bench -- etcd
   --seconds 2        the duration of each of three rounds
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 const LINEARIZABLE = '[[keyspaces]]\nnumber = 0\nname = "default"\nconsistency = "linearizable"';
 const KEYS = 2_000;

@@ -1,5 +1,5 @@
-// Writes results into docs/benchmarks.md. With --write, a benchmark replaces its own section, or
-// appends it if the page has none. A section lies between two comments:
+// Writes results into docs/reference/benchmarks.md. With --write, a benchmark replaces its own
+// section, or appends it if the page has none. A section lies between two comments:
 //
 //   <!-- begin commands -->
 //   ## The title, then the command, the date, the machine and the tables
@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { describeMachine } from './machine.ts';
 
-const PAGE = fileURLToPath(new URL('../docs/benchmarks.md', import.meta.url));
+const PAGE = fileURLToPath(new URL('../docs/reference/benchmarks.md', import.meta.url));
 const END = '<!-- end -->';
 
 export interface Section {

@@ -2,9 +2,8 @@
 // 20 % of all messages. Runs the pure code of src/membership on virtual time, so the figures are
 // exact and the same on every machine.
 //
-//   npm run bench -- gossip                     the preset lan
-//   npm run bench -- gossip --preset wan --to 100
-//   npm run bench -- gossip --write             updates docs/benchmarks.md and docs/gossip.svg
+//   npm run bench -- gossip the preset lan npm run bench -- gossip --preset wan --to 100
+//   npm run bench -- gossip --write updates docs/reference/benchmarks.md and docs/gossip.svg
 //
 //   rounds      intervals until all nodes have received a new heartbeat: median of ten heartbeats
 //   half, all   seconds after a node stops until half of the others, or all of them, mark it as
@@ -25,7 +24,7 @@ import { median } from './median.ts';
 const HELP = `npm run bench -- gossip
   --preset lan       or loopback, wan
   --to 1000          the maximum number of nodes
-  --write            writes the results into docs/benchmarks.md and docs/gossip.svg`;
+  --write            writes the results into docs/reference/benchmarks.md and docs/gossip.svg`;
 
 const SIZES = [10, 30, 100, 300, 1_000];
 const LOSS_RATES = [0, 0.05, 0.2];

@@ -10,7 +10,7 @@ import { processorMs } from './load/processor-time.ts';
 
 const HELP = `npm run bench -- idle
   --seconds 60       the duration of the measurement
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 /** In its first two minutes, Node.js still compiles startup code and collects its garbage. */
 const SETTLING_MS = 120_000;

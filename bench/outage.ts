@@ -23,7 +23,7 @@ import { describeMachine } from './machine.ts';
 const HELP = `npm run bench -- outage
   --rate 1500        requests per second, half of them reads
   --outage 60        the duration of the outage in seconds
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 type Print = (line: string) => void;
 

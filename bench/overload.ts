@@ -32,7 +32,7 @@ const HELP = `npm run bench -- overload
   --deadline 500     milliseconds after which a reply counts as late
   --connections 24   the number of connections to each node
   --peak 0           the peak goodput per second; 0 measures it first
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 const FIRST_RATE = 4_000;
 const STEP = 1.2;

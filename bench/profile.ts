@@ -20,7 +20,7 @@ import { Records } from './workloads/records.ts';
 
 const HELP = `npm run bench -- profile
   --seconds 5        the duration of each load
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 const CONNECTIONS = 50;
 const KEYS = 20_000;

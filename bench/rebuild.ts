@@ -25,7 +25,7 @@ const HELP = `npm run bench -- rebuild
   --keys 1000000     the number of keys in the three-node cluster
   --bytes 100        the size of a value
   --rate 1000        requests per second, half of them reads
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 type Print = (line: string) => void;
 

@@ -3,7 +3,7 @@
 //
 //   npm run bench -- restart                              a log of 1 GB, then tables of 10 GB
 //   npm run bench -- restart --log 0 --tables 1gb         tables only
-//   npm run bench -- restart --write                      updates docs/benchmarks.md
+//   npm run bench -- restart --write                      updates docs/reference/benchmarks.md
 //
 // Both are started as processes and sent PING until they reply PONG instead of LOADING. Both find
 // their files in the page cache. A node has a log of that size only if its memtable is as large,
@@ -29,7 +29,7 @@ const HELP = `npm run bench -- restart
   --log 1gb          size of the commit log; 0: none
   --tables 10gb      size of the tables; 0: none
   --rounds 3         the number of restarts of each server
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 /** The log bytes of a key in addition to its value, measured with 100-byte values. */
 const LOG_OVERHEAD_BYTES = 45;

@@ -25,7 +25,7 @@ import { describeMachine } from './machine.ts';
 const HELP = `npm run bench -- scale
   --keys 1000000     the number of keys, with 100-byte values
   --after 120        seconds for which the load must be high (scale-up-after)
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 type Print = (line: string) => void;
 

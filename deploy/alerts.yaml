@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: Reads or writes of some keys are refused by every node.
           remedy: Bring back the nodes that are down, or make room on full disks.
-          docs: docs/health.md#readiness
+          docs: docs/operating/monitor.md#readiness
       - alert: KvorumNodeSilent
         expr: up{job="kvorum"} == 0
         for: 1m
@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers no scrape."
           remedy: Start it again. If its disk or machine is gone, replace it.
-          docs: docs/growing.md#a-dead-node-is-replaced
+          docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumNodeNotServing
         expr: kvorum_serving == 0
         for: 1m
@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} serves no requests."
           remedy: Ask its /readyz for the reason.
-          docs: docs/health.md#readiness
+          docs: docs/operating/monitor.md#readiness
       - alert: KvorumNodeDown
         expr: max by (job) (kvorum_members_by_state{state="down"}) > 0
         for: 5m
@@ -45,21 +45,21 @@ groups:
         annotations:
           summary: "{{ $value }} members are down, and the other nodes keep their writes."
           remedy: kvorum status names them. Start them again, or replace them.
-          docs: docs/growing.md#a-dead-node-is-replaced
+          docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumStorageFailed
         expr: kvorum_engine_state{state="poisoned"} == 1
         labels: { severity: critical }
         annotations:
           summary: The disk of {{ $labels.instance }} failed, and the node takes no more writes.
           remedy: Read its log, check the disk, and restart the node.
-          docs: docs/errors.md#log_poisoned
+          docs: docs/reference/errors.md#log_poisoned
       - alert: KvorumDiskFull
         expr: kvorum_engine_state{state="disk-full"} == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} takes no writes, because its disk is full."
           remedy: Delete keys or other files, make the disk larger, or add a node.
-          docs: docs/disks.md#make-room
+          docs: docs/operating/troubleshoot.md#a-full-disk
       - alert: KvorumDiskNearlyFull
         expr: kvorum_disk_free_bytes < 2 * kvorum_disk_reserved_bytes
         for: 5m
@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will soon take no writes for want of space."
           remedy: Make the disk larger, or add a node.
-          docs: docs/disks.md#make-room
+          docs: docs/operating/troubleshoot.md#a-full-disk
       - alert: KvorumDataDamaged
         expr: >-
           increase(kvorum_scrub_damage_found_total[1d]) > 0
@@ -76,7 +76,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} returned damaged data; other nodes replace it.
           remedy: Replace the disk if it happens again.
-          docs: docs/disks.md#a-lost-disk
+          docs: docs/operating/troubleshoot.md#a-lost-disk
       - alert: KvorumDataUnchecked
         expr: time() - (kvorum_scrub_checked_timestamp_seconds > 0) > 14 * 86400
         for: 1h
@@ -84,7 +84,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not checked all of its data for two weeks."
           remedy: Give it a faster disk, or a longer scrub-period and this rule a longer time.
-          docs: docs/configuration.md#settings-of-a-node
+          docs: docs/reference/configuration.md#settings-of-a-node
       - alert: KvorumCopiesMissing
         expr: kvorum_refilling_slots > 0
         for: 2h
@@ -92,7 +92,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still rebuilds {{ $value }} slots of a lost disk."
           remedy: Start the nodes that are down, because they have the copies.
-          docs: docs/disks.md#a-lost-disk
+          docs: docs/operating/troubleshoot.md#a-lost-disk
       - alert: KvorumTooFewHosts
         expr: >-
           max by (job, keyspace) (kvorum_keyspace_copies_missing) > 0
@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "Each key of {{ $labels.keyspace }} lacks {{ $value }} of its copies."
           remedy: Let more nodes join, each on a host of its own.
-          docs: docs/health.md#keys-lack-copies
+          docs: docs/operating/troubleshoot.md#keys-have-too-few-replicas
       - alert: KvorumDeletesNotPurged
         expr: kvorum_reaping_waits > 0
         for: 2d
@@ -110,7 +110,7 @@ groups:
         annotations:
           summary: Deleted keys take space, because {{ $labels.node }} is away or not upgraded.
           remedy: Start or upgrade that node, or declare it lost.
-          docs: docs/growing.md#a-dead-node-is-replaced
+          docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumOverloaded
         expr: sum by (job, instance) (rate(kvorum_requests_refused_total[5m])) > 0
         for: 5m
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value | humanize }} requests a second."
           remedy: Add nodes, and let clients ask all of them.
-          docs: docs/operations.md#is-the-cluster-large-enough
+          docs: docs/operating/monitor.md#capacity
       - alert: KvorumBusy
         expr: max by (job, member) (avg_over_time(kvorum_member_busy_ratio[10m])) > 0.7
         for: 10m
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: "{{ $labels.member }} has little left for a peak."
           remedy: Add nodes, and let clients ask all of them.
-          docs: docs/operations.md#is-the-cluster-large-enough
+          docs: docs/operating/monitor.md#capacity
       - alert: KvorumWritesSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le)
@@ -136,14 +136,14 @@ groups:
         annotations:
           summary: One write in a hundred takes longer than {{ $value | humanizeDuration }}.
           remedy: Look for a slow disk, a slow network, or a busy node.
-          docs: docs/operations.md#is-the-cluster-large-enough
+          docs: docs/operating/monitor.md#capacity
       - alert: KvorumCertificateEnds
         expr: kvorum_certificate_ends_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
           remedy: Replace its file. The node takes the new one without a restart.
-          docs: docs/tls.md#renewing
+          docs: docs/operating/tls.md#renewing
       - alert: KvorumClockWrong
         expr: max by (job, member) (abs(kvorum_member_clock_ahead_seconds)) > 3
         for: 1m
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: The clock of {{ $labels.member }} is {{ $value | humanizeDuration }} off.
           remedy: Set it right, and keep it so with NTP.
-          docs: docs/health.md#the-clock-of-a-node-differs
+          docs: docs/operating/troubleshoot.md#a-clock-is-wrong
       - alert: KvorumSettingsDiffer
         expr: max by (job, member) (kvorum_member_keyspaces_differing) > 0
         for: 15m
@@ -159,11 +159,11 @@ groups:
         annotations:
           summary: "{{ $labels.member }} defines {{ $value }} keyspaces differently."
           remedy: Give all nodes the same keyspaces, and restart them.
-          docs: docs/health.md#a-keyspace-is-not-the-same-on-all-nodes
+          docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
       - alert: KvorumLoginsFail
         expr: sum by (job, instance) (increase(kvorum_logins_failed_total[10m])) > 50
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refused {{ $value | humanize }} logins in ten minutes."
           remedy: Read who tries in its log, or with ACL LOG. It may be a program with an old password.
-          docs: docs/access.md#who-tried-what
+          docs: docs/operating/access.md#auditing

@@ -1,5 +1,5 @@
 # Lets the nodes of deploy/kubernetes.yaml decide how many of them the traffic needs, and change the
-# scale of their StatefulSet (docs/operations.md#nodes-that-follow-the-traffic):
+# scale of their StatefulSet (docs/operating/scale.md#autoscaling):
 #
 #   kubectl apply -f deploy/kubernetes-scaling.yaml && kubectl rollout restart statefulset kvorum
 #

@@ -80,7 +80,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       # Copies of a key are on distinct pods, so these go to distinct machines and zones. With more
       # than three nodes two copies of a key may be in one zone, unless nodes know theirs:
-      # docs/running.md#zones-in-kubernetes
+      # docs/operating/install.md#zones-in-kubernetes
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone

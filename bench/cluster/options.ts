@@ -58,7 +58,10 @@ export class Options {
     const lines = Object.entries(this.#defaults).map(([name, value]) => {
       return `  ${`--${name} ${value}`.padEnd(24)}  ${DESCRIPTIONS[name as OptionName]}`;
     });
-    return [...lines, `  ${'--write'.padEnd(24)}  writes the results into docs/benchmarks.md`];
+    return [
+      ...lines,
+      `  ${'--write'.padEnd(24)}  writes the results into docs/reference/benchmarks.md`,
+    ];
   }
 
   /** The given options that the benchmark does not use. */

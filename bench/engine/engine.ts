@@ -29,7 +29,7 @@ const HELP = `npm run bench -- engine
   --phases a,b       phases: ${PHASES.join(', ')}
   --seconds 120      the time limit of each phase except the fills
   --under DIR        the directory for the data; by default the temporary directory
-  --write            writes the results into docs/benchmarks.md`;
+  --write            writes the results into docs/reference/benchmarks.md`;
 
 /**
  * The disk space to reserve per byte of data. LMDB needs the most, because its pages are half

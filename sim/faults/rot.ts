@@ -1,6 +1,6 @@
 // Chooses the bits that flip on a simulated disk (bit rot). A node repairs tables, value files, and
 // damage to its log or manifest that it notices while it runs. If it refuses to start, an operator
-// replaces the disk (docs/errors.md, CORRUPTION).
+// replaces the disk (docs/reference/errors.md, CORRUPTION).
 //
 // A bit flips only where the disk-loss guard has found all data of the node on other disks too
 // (disk-loss-guard.ts).

@@ -1,7 +1,7 @@
 // Whether a history of one key is linearizable: whether all operations could have happened one
 // after the other, each at a moment between its begin and its end, with the answers that they got.
 // One whose outcome is unknown happened at any later time, or never. If its client was told so, the
-// next read decides (docs/linearizable.md): what that does not show never happens.
+// next read decides (docs/concepts/linearizable.md): what that does not show never happens.
 //
 // After Wing, Gong: "Testing and Verifying Concurrent Objects" (1993), with the memory of Lowe:
 // "Testing for Linearizability" (2017). The search takes exponential time in the worst case, so

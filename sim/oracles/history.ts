@@ -70,7 +70,7 @@ export function isAfter(write: WriteRecord, other: WriteRecord): boolean {
 /**
  * Whether `write` may have missed `other`, which was acknowledged earlier. This can happen if every
  * node in both quorums lost its data in between and was still being rebuilt. Then only nodes
- * outside the quorum of `write` could have reported `other` (docs/consistency.md).
+ * outside the quorum of `write` could have reported `other` (docs/concepts/guarantees.md).
  */
 export function mayHaveMissed(write: WriteRecord, other: WriteRecord): boolean {
   const shared = write.nodes.filter((node) => other.nodes.includes(node));
@@ -181,7 +181,8 @@ export class History {
 
   /**
    * Whether the node has used this incarnation twice, which happens if it lost its disk while its
-   * clock was behind its incarnations. No guarantees apply in that case (docs/consistency.md).
+   * clock was behind its incarnations. No guarantees apply in that case
+   * (docs/concepts/guarantees.md).
    */
   isRepeated(node: string, incarnation: number): boolean {
     return (this.#incarnations.get(`${node} ${incarnation}`) ?? 0) > 1;

@@ -15,7 +15,7 @@ import { outcomeOf, type Workload } from './workload.ts';
 const CHANNEL = 'news';
 const EVENTS = '__keyspace@0__:';
 const TTL_MS = 200;
-/** docs/redis.md: `expired` usually comes within 0.2 seconds. */
+/** docs/reference/redis.md: `expired` usually comes within 0.2 seconds. */
 const DELIVERY_MS = 500;
 
 export class ChannelWorkload implements Workload {

@@ -1,6 +1,6 @@
 // Sends the same commands to redis-server and to a simulated cluster, and compares what MONITOR,
 // SLOWLOG, INFO, OBJECT and WATCH make of them. Where the two must differ, the test states both
-// results; docs/redis.md lists these differences.
+// results; docs/reference/redis.md lists these differences.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { connect } from 'node:net';

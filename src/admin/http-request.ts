@@ -177,7 +177,7 @@ export function answerError({ url, timeoutMs }: NodeCall, cause: unknown): Kvoru
   const fix =
     fault === undefined
       ? 'Start a cluster with kvorum dev, or say where a node is: --url or KVORUM_HTTP_URL.'
-      : 'Give the authority of the nodes with --ca, or see docs/tls.md.';
+      : 'Give the authority of the nodes with --ca, or see docs/operating/tls.md.';
   const message = `cannot talk to ${url.origin}: ${fault ?? messageOf(cause)}`;
   return new KvorumError('UNREACHABLE', message, fix, cause);
 }

@@ -1,5 +1,5 @@
 // The only class for operational errors. Its codes are a closed set, and each has a section in
-// docs/errors.md (the tidy test compares the two lists).
+// docs/reference/errors.md (the tidy test compares the two lists).
 //
 // Expected outcomes, such as a missing key or a quorum that was not reached, are values and not
 // errors. Bugs are assertions. Everything else, such as a full disk, a port in use or an invalid

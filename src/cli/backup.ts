@@ -27,7 +27,7 @@ Examples:
 Every write that was acknowledged before it began is in it, and so are users, functions and the
 definitions of keyspaces. Nodes may be down or restarted as long as reads succeed. Interrupted, it
 is no backup; the next one goes on with what it had finished.
-KVORUM_HTTP_URL stands for --url. More: docs/backup.md`;
+KVORUM_HTTP_URL stands for --url. More: docs/operating/backup.md`;
 
 interface BackupFlags extends HttpFlags {
   readonly keep?: string;

@@ -73,7 +73,8 @@ function reportText({ findings, isSound }: DirectoryReport): string {
 
 const ADVICE =
   'Keep the directory: it may hold the only copy of some keys. If other nodes hold copies, ' +
-  'rename it and start the node with a new one (docs/disks.md); otherwise restore a backup.';
+  'rename it and start the node with a new one (docs/operating/troubleshoot.md); otherwise ' +
+  'restore a backup.';
 
 function findingText({ verdict, file, what, onStart }: DirectoryFinding, width: number): string {
   const line = `${verdict.padEnd(9)} ${file.padEnd(width)}  ${what}`;

@@ -1,4 +1,5 @@
-// `kvorum export` writes all keys of a cluster as lines of JSON: see docs/moving.md for their form.
+// `kvorum export` writes all keys of a cluster as lines of JSON: see docs/guides/migration.md for
+// their form.
 
 import type { Command } from 'commander';
 import { durationText, keysText, Progress } from '../admin/progress.ts';
@@ -17,7 +18,7 @@ Examples:
   $ kvorum export keys.jsonl.gz                  compressed
   $ kvorum export --keyspace siblings | jq .key
 
-Each line is a key with its siblings and when it expires: docs/moving.md describes it.
+Each line is a key with its siblings and when it expires: docs/guides/migration.md describes it.
 Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
 An export has keys only. kvorum backup also keeps users, functions and keyspace definitions.
 KVORUM_URL stands for --url.`;

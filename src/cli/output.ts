@@ -55,7 +55,7 @@ function errorText(error: unknown): string {
 }
 
 function docsOf(code: string): string {
-  return `docs/errors.md#${code.toLowerCase()}`;
+  return `docs/reference/errors.md#${code.toLowerCase()}`;
 }
 
 export interface Column<Row> {

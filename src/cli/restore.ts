@@ -38,7 +38,7 @@ Examples:
 
 The cluster may have any number of nodes. What clients write while it runs stays. Repeat it with
 --missing or --replace if it was interrupted. KVORUM_HTTP_URL stands for --url.
-Exit code 0 means that everything has arrived. More: docs/backup.md`;
+Exit code 0 means that everything has arrived. More: docs/operating/backup.md`;
 
 const KEYS_ONLY =
   'This backup has keys only: an earlier release wrote it, without users, functions or keyspaces.';

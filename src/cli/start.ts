@@ -14,7 +14,7 @@ Examples:
     $ kvorum start --node-id n1 --data /var/lib/kvorum/n1 \\
         --cluster n1=127.0.0.1:7001,n2=127.0.0.1:7002,n3=127.0.0.1:7003
 
-  The same in two data centers (docs/data-centers.md):
+  The same in two data centers (docs/operating/data-centers.md):
     $ kvorum start --node-id n1 --cluster n1=10.0.0.1:7001@east/rack1,n2=10.0.1.1:7001@west
 
   In a container, or behind NAT: the list says what others dial, these flags where it listens:

@@ -436,5 +436,7 @@ function partsOf({ text }: ReplyError): { message: string; fix?: string } {
 function fixFor(code: ErrorCode): string {
   if (code === 'INDETERMINATE') return INDETERMINATE_FIX;
   if (code === 'NOT_PERMITTED') return 'Ask who administers the cluster for the right.';
-  return code === 'BAD_OPTION' ? 'Correct the call.' : 'See docs/errors.md for this code.';
+  return code === 'BAD_OPTION'
+    ? 'Correct the call.'
+    : 'See docs/reference/errors.md for this code.';
 }

@@ -186,7 +186,7 @@ export function isLoginError({ word }: ReplyError): boolean {
 }
 
 export function loginRefused({ text }: ReplyError): KvorumError {
-  const fix = 'Give user and password: redis://user:password@host (docs/access.md).';
+  const fix = 'Give user and password: redis://user:password@host (docs/operating/access.md).';
   return new KvorumError('LOGIN_REFUSED', text.replace(/^[A-Z]+ /, ''), fix);
 }
 
@@ -235,7 +235,7 @@ function trustOf(host: string, { ca, cert, key }: TlsTrust) {
 function connectionError(address: Address, cause: Error): KvorumError {
   const fault = tlsFault('code' in cause && cause.code);
   if (fault === undefined) return unreachable(address, messageOf(cause), cause);
-  const fix = 'Give the certificate of its authority (tls.ca, --ca), or see docs/tls.md.';
+  const fix = 'Give the certificate of its authority (tls.ca, --ca), or see docs/operating/tls.md.';
   return new KvorumError('UNREACHABLE', `cannot talk to ${address}: ${fault}`, fix, cause);
 }
 

@@ -13,7 +13,7 @@ import { decoded, misleadingCharacterIn } from './text-file.ts';
 /** Replaces the passwords in the rules of a user with their hashes. */
 export type HashPasswords = (name: string, rules: readonly string[]) => Promise<string[]>;
 
-const LINE_FIX = 'A line is: user NAME on >PASSWORD ~KEYS +COMMANDS (docs/access.md).';
+const LINE_FIX = 'A line is: user NAME on >PASSWORD ~KEYS +COMMANDS (docs/operating/access.md).';
 /**
  * Matches a line written by ACL SAVE, which always includes the user's channels and never a
  * plaintext password.

@@ -6,7 +6,10 @@ import { DEFAULT_KEYSPACE, KEYSPACE_NUMBER_MAX } from '../protocol/keyspace.ts';
 import { ConfigSchema } from './config-schema.ts';
 import { addSettingFlags, variableOf } from './node-setting.ts';
 
-const PAGE = readFileSync(new URL('../../docs/configuration.md', import.meta.url), 'utf8');
+const PAGE = readFileSync(
+  new URL('../../docs/reference/configuration.md', import.meta.url),
+  'utf8',
+);
 
 /** Returns the cells of the table below a heading, row by row, without backticks. */
 function rowsBelow(heading: string): string[][] {
@@ -15,7 +18,7 @@ function rowsBelow(heading: string): string[][] {
   return lines.map((line) => line.split('|').map((cell) => cell.trim().replaceAll('`', '')));
 }
 
-test('docs/configuration.md lists every setting, with its default', () => {
+test('docs/reference/configuration.md lists every setting, with its default', () => {
   const { options } = addSettingFlags(new Command());
   deepEqual(
     rowsBelow('Settings of a node').map(([, ...cells]) => cells.slice(0, 4)),
@@ -31,7 +34,7 @@ test('docs/configuration.md lists every setting, with its default', () => {
   }
 });
 
-test('docs/configuration.md has the limits of keyspaces', () => {
+test('docs/reference/configuration.md has the limits of keyspaces', () => {
   const rows = rowsBelow('`[[keyspaces]]`').map((cells) => cells.join(' | '));
   const objectMb = DEFAULT_KEYSPACE.limits.objectBytesMax / 1024 ** 2;
   match(rows.join('\n'), new RegExp(` number .* 0 to ${KEYSPACE_NUMBER_MAX};`));

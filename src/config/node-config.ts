@@ -323,7 +323,7 @@ function eventClasses(setting: Setting | undefined): string {
   const classes = eventClassesIn(setting?.value ?? '');
   const isHeard = setting === undefined || /[KE]/.test(classes ?? '');
   if (classes !== undefined && isHeard) return classes;
-  const fix = 'Write KEA for all events; docs/redis.md has the letters.';
+  const fix = 'Write KEA for all events; docs/reference/redis.md has the letters.';
   throw badOption(`${setting?.from} cannot be "${setting?.value}"`, fix);
 }
 
@@ -501,7 +501,7 @@ const MEMORY_BYTES_MIN = 6 * MIB;
  * fraction of the available memory.
  */
 const MEMORY_BYTES_USUAL = [384 * MIB, 1024 * MIB] as const;
-/** The most that the process takes beside `--memory`: see docs/running.md. */
+/** The most that the process takes beside `--memory`: see docs/operating/install.md. */
 const PROCESS_BYTES = 300 * MIB;
 /**
  * Fraction of the available memory that is used for data, both when memory is scarce and when it is

@@ -17,8 +17,8 @@ import { isSameKey, misleadingCharacterIn } from './text-file.ts';
 
 /**
  * Name, value placeholder and help text of each setting. Each row defines the flag, the variable
- * and the key in the file. node-config.ts uses the settings, and docs/configuration.md describes
- * them.
+ * and the key in the file. node-config.ts uses the settings, and docs/reference/configuration.md
+ * describes them.
  */
 const SETTING_TABLE = [
   ['node-id', '<name>', 'which of the members this node is (n1)'],

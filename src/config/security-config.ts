@@ -24,7 +24,7 @@ export function securityFrom(settings: Settings): TlsSettings {
   if (rule === 'off') return { tls: undefined, isTlsRequired: false, secret };
   if (cert === undefined) {
     const from = (given ?? settings.get('tls'))?.from;
-    const fix = 'Give one with tls-cert: docs/tls.md shows how to make it.';
+    const fix = 'Give one with tls-cert: docs/operating/tls.md shows how to make it.';
     throw badOption(`${from} needs a certificate of this node`, fix);
   }
   return { tls: { cert, key: key ?? cert, ca }, isTlsRequired: rule === 'required', secret };

@@ -69,7 +69,7 @@ export function ConnectPage({ status }: { readonly status: Status }): ComponentC
         'p',
         null,
         'Where an authority of your own signs the certificates, clients need its file too: ' +
-          'docs/tls.md shows how each takes it.',
+          'docs/operating/tls.md shows how each takes it.',
       ),
     Object.entries(snippets).map(([name, lines]) =>
       panel(name, h(CopyText, { text: lines.join('\n') })),

@@ -86,7 +86,7 @@ export class NodeError extends Error {
   /** The HTTP status; 0 if no node responded. */
   readonly status: number;
   readonly fix: string;
-  /** The error code from docs/errors.md; empty if no node responded. */
+  /** The error code from docs/reference/errors.md; empty if no node responded. */
   readonly code: string;
 
   constructor(status: number, message: string, fix: string, code = '') {

@@ -314,7 +314,7 @@ function hostNames({ topology, httpNames }: NodeConfig): string[] {
 const FIX =
   'Keep this directory: it may hold the only copy of its keys. Start it with the list of ' +
   'members, the cluster name and every n that its cluster began with, or name another directory ' +
-  'with --data. To grow a cluster, let nodes join (docs/growing.md).';
+  'with --data. To grow a cluster, let nodes join (docs/operating/scale.md).';
 
 /** Adds the directory and the remedy to a FOREIGN_DIRECTORY error; other errors are unchanged. */
 async function explainForeignDirectory(error: unknown, config: NodeConfig): Promise<unknown> {

@@ -57,7 +57,8 @@ export async function watchSetAside(
   const describe = (path: string): ClusterWarning => {
     const message =
       `${nodeName} accepted writes before it found its cluster again, and the cluster lacks ` +
-      `them: they are kept in ${path}; recover them (docs/disks.md), then move that directory away`;
+      `them: they are kept in ${path}; recover them (docs/operating/troubleshoot.md), then ` +
+      'move that directory away';
     return { kind: 'set-aside', name: nodeName, message };
   };
   return () => paths.filter((path) => existsSync(path)).map(describe);

@@ -176,7 +176,10 @@ function fixOf(errno: string): string {
     case 'ENFILE':
       return 'Raise the limit of open files (ulimit -n).';
     case 'EIO':
-      return 'The disk is failing: replace it; docs/errors.md says how the data comes back.';
+      return (
+        'The disk is failing: replace it; docs/reference/errors.md says how the data ' +
+        'comes back.'
+      );
     default:
       return 'Check the data directory, its disk and the mount.';
   }
@@ -187,9 +190,9 @@ const HAS_DSYNC = process.platform === 'linux';
 /**
  * Writes that are durable when they complete. On Linux a file opened with O_DSYNC combines write
  * and fdatasync in one call, which saves a second trip through the thread pool: 30 of 180 µs
- * (docs/storage.md). The kernel does the same work for both, for the bytes of this write only.
- * Other systems lack the flag or promise less (macOS leaves the bytes in the cache of the drive),
- * so fdatasync follows the write there.
+ * (docs/internals/storage.md). The kernel does the same work for both, for the bytes of this write
+ * only. Other systems lack the flag or promise less (macOS leaves the bytes in the cache of the
+ * drive), so fdatasync follows the write there.
  */
 export class WriteThrough {
   readonly #handle: FileHandle;

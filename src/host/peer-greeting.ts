@@ -147,7 +147,7 @@ const UNPROVEN = 'it does not prove that it knows the cluster secret';
 const OTHER_SECRET = 'it has another cluster secret';
 
 function stranger(why: string): KvorumError {
-  return new KvorumError('UNREACHABLE', why, 'See docs/tls.md.');
+  return new KvorumError('UNREACHABLE', why, 'See docs/operating/tls.md.');
 }
 
 interface Proof {

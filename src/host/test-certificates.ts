@@ -1,4 +1,4 @@
-// Certificates for tests, made with the program openssl as docs/tls.md shows.
+// Certificates for tests, made with the program openssl as docs/operating/tls.md shows.
 
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -108,7 +108,7 @@ test('messages are equal after decoding, and no longer than computed', () => {
   fc.assert(property, casesOf(300));
 });
 
-test('gossip encodes as in docs/wire-protocol.md', () => {
+test('gossip encodes as in docs/internals/wire-protocol.md', () => {
   const { member, generation, version, hasLeft } = N7;
   const stamps = [{ member, generation, version, hasLeft }];
   const hex = (each: GossipMessage) => written(each).toString('hex');

@@ -161,8 +161,11 @@ test('invalid timestamps are rejected with the field name', () => {
   throws(() => shown([{ [AT]: { a: [1.5, 2] } }, 1]), /no \[time, digest\] for "a"/);
 });
 
-test('timestamps are encoded as in docs/merge-functions.md', async () => {
-  const page = await readFile(new URL('../../docs/merge-functions.md', import.meta.url), 'utf8');
+test('timestamps are encoded as in docs/guides/merge-functions.md', async () => {
+  const page = await readFile(
+    new URL('../../docs/guides/merge-functions.md', import.meta.url),
+    'utf8',
+  );
   const [, example] = /written at 3619278029008896:\n\n```\n(.*)\n```/.exec(page) ?? [];
   const value = bytes({ name: 'Ann', town: 'Ulm' });
   const merged = mergeAll(jsonFields, [{ value, time: 3_619_278_029_008_896 }]);

@@ -8,7 +8,7 @@
 
 /**
  * Maps each capability to its number. To add a capability, add a line with the next number here and
- * a row in docs/wire-protocol.md. A number is never reused.
+ * a row in docs/internals/wire-protocol.md. A number is never reused.
  */
 export const CAPABILITIES = {
   /** Frames of up to 24 MiB instead of 16 MiB. */

@@ -1,6 +1,6 @@
-// The encoding of requests and responses, as documented in docs/wire-protocol.md: one byte for the
-// kind, then the fields in the order in which they are written here. Decoded buffers are views of
-// the input.
+// The encoding of requests and responses, as documented in docs/internals/wire-protocol.md: one
+// byte for the kind, then the fields in the order in which they are written here. Decoded buffers
+// are views of the input.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES } from '../base/errors.ts';

@@ -113,9 +113,12 @@ test('unknown capabilities are ignored, and missing bytes mean no support', () =
   deepEqual(namesOf('0300'), []);
 });
 
-test('each capability has its own number, and its row in docs/wire-protocol.md', () => {
+test('each capability has its own number, and its row in docs/internals/wire-protocol.md', () => {
   equal(new Set(Object.values(CAPABILITIES)).size, NAMES.length);
-  const page = readFileSync(new URL('../../docs/wire-protocol.md', import.meta.url), 'utf8');
+  const page = readFileSync(
+    new URL('../../docs/internals/wire-protocol.md', import.meta.url),
+    'utf8',
+  );
   for (const [name, number] of Object.entries(CAPABILITIES)) {
     ok(page.includes(`| ${number} \`${name}\``), name);
   }
@@ -163,7 +166,7 @@ test('a frame contains its header and its messages in order', () => {
   deepEqual(read(written(MESSAGES)), { header: HEADER, messages: MESSAGES });
 });
 
-test('the example frame matches docs/wire-protocol.md', () => {
+test('the example frame matches docs/internals/wire-protocol.md', () => {
   const counted: Message = { kind: 'reply', questionId: 258, reply: { kind: 'count', count: 5 } };
   const w = new ByteWriter();
   const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
@@ -174,7 +177,7 @@ test('the example frame matches docs/wire-protocol.md', () => {
   deepEqual(read(Buffer.from(documented.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 
-test('the relay and the relayed request match docs/wire-protocol.md', () => {
+test('the relay and the relayed request match docs/internals/wire-protocol.md', () => {
   const request = { ...COPY, object: Buffer.from('any') };
   const relay: Message = { kind: 'relay', questionId: 258, targets: [9], request };
   const relayed: Message = { kind: 'relayed', questionId: 258, asker: 7, request };
@@ -185,7 +188,7 @@ test('the relay and the relayed request match docs/wire-protocol.md', () => {
   }
 });
 
-test('the digest comparison matches docs/wire-protocol.md', () => {
+test('the digest comparison matches docs/internals/wire-protocol.md', () => {
   const nodes = (digest: string) => [{ node: 2_344, digests: Buffer.from(digest, 'hex') }];
   const asked = { kind: 'compare-digests', keyspace: AT.keyspace, from: 7 } as const;
   const told = { kind: 'digests', nodes: nodes('00000102fffffffe') } as const;
@@ -200,7 +203,7 @@ test('the digest comparison matches docs/wire-protocol.md', () => {
   );
 });
 
-test('the fingerprint request and reply match docs/wire-protocol.md', () => {
+test('the fingerprint request and reply match docs/internals/wire-protocol.md', () => {
   const toHash = 2 ** 32 - 1;
   const fingerprints = Buffer.from('a1b2c3', 'hex');
   const printed = { slot: 7 as Slot, fromHash: 0, toHash, fingerprints };
@@ -217,7 +220,7 @@ test('the fingerprint request and reply match docs/wire-protocol.md', () => {
   );
 });
 
-test('the vote matches docs/wire-protocol.md', () => {
+test('the vote matches docs/internals/wire-protocol.md', () => {
   const ballot = { round: 1, node: 7 };
   const request = { kind: 'prepare', epoch: 4, ballot, birth: 4_660 } as const;
   const accepted = { ballot: { round: 1, node: 5 }, value: Buffer.from('any') };

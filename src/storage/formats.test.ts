@@ -13,9 +13,14 @@ import { encodeManifest } from './tables/manifest.ts';
 import { at, EVERYTHING, OWNER, put, removal } from './test-engine.ts';
 import { TestValues } from './values/test-values.ts';
 
-/** Returns, as hex, the example at the end of the given section of docs/disk-format.md. */
+/**
+ * Returns, as hex, the example at the end of the given section of docs/internals/disk-format.md.
+ */
 async function exampleOf(section: string): Promise<string> {
-  const page = await readFile(new URL('../../docs/disk-format.md', import.meta.url), 'utf8');
+  const page = await readFile(
+    new URL('../../docs/internals/disk-format.md', import.meta.url),
+    'utf8',
+  );
   const [, text = ''] = page.split(`\n## ${section}\n`);
   const blocks = [...(text.split(/\n## /)[0] as string).matchAll(/```\n([^`]*)```/g)];
   ok(blocks.length >= 2, `${section} has a drawing and an example`);
@@ -23,13 +28,13 @@ async function exampleOf(section: string): Promise<string> {
   return example.replaceAll(/^[a-z]+ /gm, '').replaceAll(/\s/g, '');
 }
 
-test('the identity file matches docs/disk-format.md', async () => {
+test('the identity file matches docs/internals/disk-format.md', async () => {
   const counters = { incarnation: 28_000_000, closedAt: 902 };
   const identity = encodeIdentity({ ...OWNER, ...counters });
   equal(identity.toString('hex'), await exampleOf('identity'));
 });
 
-test('the commit log matches docs/disk-format.md', async () => {
+test('the commit log matches docs/internals/disk-format.md', async () => {
   const batch = new LogBatch(5, new ByteWriter(), false);
   batch.add([{ ...put('e', 'value of e', 7, 1), digest: { high: 0x0102, low: -1 } }], 2 ** 40);
   batch.add([removal('e', 7, -1)], 0);
@@ -38,7 +43,7 @@ test('the commit log matches docs/disk-format.md', async () => {
   equal(Buffer.concat(written).toString('hex'), await exampleOf('Commit log'));
 });
 
-test('the manifest matches docs/disk-format.md', async () => {
+test('the manifest matches docs/internals/disk-format.md', async () => {
   const info = {
     ...{ number: 1, level: 0, bytes: 195, entries: 3, removals: 1 },
     ...{ firstKey: tableKeyOf(at('a')), lastKey: tableKeyOf(at('c')) },
@@ -57,13 +62,13 @@ test('the manifest matches docs/disk-format.md', async () => {
   equal(manifest.toString('hex'), await exampleOf('Manifest'));
 });
 
-test('the scrub progress file matches docs/disk-format.md', async () => {
+test('the scrub progress file matches docs/internals/disk-format.md', async () => {
   const pass = { beganMs: 2 ** 40 + 5, next: 41, end: 300 };
   const progress = encodeScrubProgress({ pass, checkedAsOfMs: 2 ** 40 });
   equal(progress.toString('hex'), await exampleOf('scrub'));
 });
 
-test('a table matches docs/disk-format.md', async () => {
+test('a table matches docs/internals/disk-format.md', async () => {
   const tests = new TestTables();
   const entries = [
     entry('\0*\x07user:1', 'ada', 9),
@@ -75,7 +80,7 @@ test('a table matches docs/disk-format.md', async () => {
   equal(tests.bytesOf(1).toString('hex'), await exampleOf('Tables'));
 });
 
-test('a value file matches docs/disk-format.md', async () => {
+test('a value file matches docs/internals/disk-format.md', async () => {
   const tests = new TestValues();
   const values = ['a large value', 'another'].map((text) => Buffer.from(text));
   const [pointer] = await tests.run(() => tests.writeValues(2, values));

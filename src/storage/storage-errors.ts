@@ -9,8 +9,8 @@ import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
  */
 export function corruption(file: string, what: string, cause?: unknown): KvorumError {
   const fix =
-    'Nothing was changed. Keep the directory: docs/errors.md says how to rebuild from other ' +
-    'nodes if they hold copies, and otherwise from a backup.';
+    'Nothing was changed. Keep the directory: docs/reference/errors.md says how to rebuild ' +
+    'from other nodes if they hold copies, and otherwise from a backup.';
   return new KvorumError('CORRUPTION', `${file}: ${what}`, fix, cause);
 }
 
@@ -72,7 +72,7 @@ export function checkFormat(file: string, found: number, known: number): void {
   }
   const fix =
     'Nothing was changed. Keep the directory, and start the version of Kvorum that wrote it; ' +
-    'docs/errors.md says how to move on from there.';
+    'docs/reference/errors.md says how to move on from there.';
   throw new KvorumError('OLDER_FORMAT', message, fix);
 }
 

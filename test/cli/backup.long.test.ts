@@ -96,17 +96,14 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
       deepEqual(await redis.send('GET', 'key-1'), values[1]);
     });
 
-    await t.test(
-      'a backup does not touch a foreign or unrelated directory',
-      async () => {
-        const names = await readdir(directory);
-        const foreign = await runKvorum(['backup', directory, ...url]);
-        match(foreign.stderr, /FOREIGN_DIRECTORY/);
-        const wrong = await runKvorum(['backup', cluster.directory, ...url]);
-        deepEqual([foreign.code, wrong.code], [1, 2]);
-        deepEqual(await readdir(directory), names);
-      },
-    );
+    await t.test('a backup does not touch a foreign or unrelated directory', async () => {
+      const names = await readdir(directory);
+      const foreign = await runKvorum(['backup', directory, ...url]);
+      match(foreign.stderr, /FOREIGN_DIRECTORY/);
+      const wrong = await runKvorum(['backup', cluster.directory, ...url]);
+      deepEqual([foreign.code, wrong.code], [1, 2]);
+      deepEqual(await readdir(directory), names);
+    });
   });
 });
 

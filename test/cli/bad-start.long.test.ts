@@ -33,7 +33,7 @@ function refuses(result: CommandResult, { code, exitCode, says }: Refusal): void
   equal(result.stdout, '');
   match(result.stderr, new RegExp(`error ${code}: `));
   match(result.stderr, says);
-  match(result.stderr, /\n {2}fix: {2}\S.*\n {2}more: docs\/errors\.md#/);
+  match(result.stderr, /\n {2}fix: {2}\S.*\n {2}more: docs\/reference\/errors\.md#/);
   ok(!result.stderr.includes('    at '), `no stack: ${result.stderr}`);
 }
 

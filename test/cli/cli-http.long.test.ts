@@ -93,7 +93,7 @@ test('the HTTP port', async (t) => {
       equal(answer.status, status, `${method} ${path}: ${answer.body}`);
       const problem = JSON.parse(answer.body);
       equal(problem.code, code);
-      ok(problem.message && problem.fix && problem.docs.startsWith('docs/errors.md#'));
+      ok(problem.message && problem.fix && problem.docs.startsWith('docs/reference/errors.md#'));
       equal(answer.headers.get('access-control-allow-origin'), null);
     }
     equal((await ask(node, '/metrics', { method: 'POST' })).headers.get('allow'), 'GET, HEAD');

@@ -109,7 +109,7 @@ test('the package, installed into an empty project', async (t) => {
   });
 
   await t.test('loads the merge module of the docs in every kind of file', async () => {
-    const page = await readFile(join(ROOT, 'docs/merge-functions.md'), 'utf8');
+    const page = await readFile(join(ROOT, 'docs/guides/merge-functions.md'), 'utf8');
     const [, typed = ''] = /```ts\n([^`]+)```/.exec(page) ?? [];
     const plain = typed.replaceAll(': Record<string, number>', '');
     const assigned = `${plain.replaceAll('export ', '')}module.exports = { values, merge };`;

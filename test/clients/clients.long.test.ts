@@ -29,12 +29,16 @@ test('Redis clients work with their default settings', async (t) => {
   for (const cluster of clusters) {
     await t.test(sizeOf(cluster), { concurrency: true }, (t) => allWork(t, cluster));
   }
-  await t.test('cluster clients survive a node crash and restart', { concurrency: true }, async (t) => {
-    const lives = clusters.map((cluster) => {
-      return t.test(sizeOf(cluster), (t) => livesThroughDeath(t, cluster));
-    });
-    await Promise.all(lives);
-  });
+  await t.test(
+    'cluster clients survive a node crash and restart',
+    { concurrency: true },
+    async (t) => {
+      const lives = clusters.map((cluster) => {
+        return t.test(sizeOf(cluster), (t) => livesThroughDeath(t, cluster));
+      });
+      await Promise.all(lives);
+    },
+  );
 });
 
 function sizeOf(cluster: RunningCluster): string {

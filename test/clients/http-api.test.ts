@@ -370,7 +370,10 @@ test('the HTTP API', async (t) => {
       equal(answer.status, status, about);
       const problem = JSON.parse(answer.text);
       equal(problem.code, code, about);
-      ok(problem.message && problem.fix && problem.docs.startsWith('docs/errors.md#'), about);
+      ok(
+        problem.message && problem.fix && problem.docs.startsWith('docs/reference/errors.md#'),
+        about,
+      );
     }
     equal((await api.ask('default/keys/bad')).status, 404);
     const fixes: [path: string, method: string, fix: RegExp][] = [

@@ -1,6 +1,6 @@
 // Popular libraries for Redis, each doing on three nodes what it is for: the programs in
-// test/libraries/, with the versions of its lock file. docs/libraries.md has what came of it;
-// the test fails if that page says anything else.
+// test/libraries/, with the versions of its lock file. docs/guides/libraries.md has what came of
+// it; the test fails if that page says anything else.
 //
 //   KVORUM_WRITE_DOCS=yes npm test -- test/libraries     writes the table of that page
 
@@ -17,7 +17,7 @@ import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts
 import { installLibraries, PROGRAMS } from '../support/install-libraries.ts';
 import { requires } from '../support/tools.ts';
 
-const PAGE = fileURLToPath(new URL('../../docs/libraries.md', import.meta.url));
+const PAGE = fileURLToPath(new URL('../../docs/guides/libraries.md', import.meta.url));
 const EXPORTER = 'prometheus-redis-exporter';
 const PROGRAM_MS_MAX = 2 * 60_000;
 /** A program opens with the name of its library and what that does. */

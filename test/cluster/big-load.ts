@@ -5,12 +5,12 @@
 //
 //   npm run load -- --keys 5000000                  the full test; exit code 1 if anything is wrong
 //   npm run load -- --keys 200000 --memory 12mb     a small one
-//   npm run load -- --write                         writes the results into docs/benchmarks.md
+//   npm run load -- --write writes the results into docs/reference/benchmarks.md
 //
-// The nodes get little memory (`--memory`, and the settings for small nodes in docs/running.md),
-// and the peak of each process is compared with a limit well below its data. The page cache of the
-// system is not included. To limit that as well, run the test in a control group, for example with
-// `systemd-run --user --scope -p MemoryMax=2G`.
+// The nodes get little memory (`--memory`, and the settings for small nodes in
+// docs/operating/install.md), and the peak of each process is compared with a limit well below its
+// data. The page cache of the system is not included. To limit that as well, run the test in a
+// control group, for example with `systemd-run --user --scope -p MemoryMax=2G`.
 //
 // Two signs show that the kill came during a compaction: the metrics of the node, and incomplete
 // tables in its directory. If it was too late, the node is killed again.

@@ -1,5 +1,5 @@
 // A network partition with real processes: a customer on each side continues shopping, and their
-// carts are merged when the partition heals (docs/consistency.md).
+// carts are merged when the partition heals (docs/concepts/guarantees.md).
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

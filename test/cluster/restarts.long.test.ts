@@ -1,5 +1,5 @@
-// Planned restarts under load, as docs/operations.md has them: each node in turn stops when it may,
-// and starts again. With the clients on their defaults no request may fail.
+// Planned restarts under load, as docs/operating/upgrade.md has them: each node in turn stops when
+// it may, and starts again. With the clients on their defaults no request may fail.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';

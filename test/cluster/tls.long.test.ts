@@ -36,7 +36,9 @@ function certified({ cert, key }: Issued) {
   return { KVORUM_TLS_CERT: cert, KVORUM_TLS_KEY: key };
 }
 
-/** The settings of a node, step by step: docs/tls.md#moving-a-running-cluster. */
+/**
+ * The settings of a node, step by step: docs/operating/tls.md#enabling-tls-in-a-running-cluster.
+ */
 const MOVING = {
   KVORUM_TLS: 'optional',
   ...certified(authority.issue('node')),

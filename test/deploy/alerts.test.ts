@@ -30,11 +30,16 @@ const rules = alerts.groups.flatMap((group) => group.rules);
 const queries = [...(await read('deploy/grafana-dashboard.json')).matchAll(/"expr": (".*")/g)].map(
   ([, text = '']) => JSON.parse(text) as string,
 );
-/** The labels of each metric in docs/metrics.md, which the tidy test compares with the code. */
+/**
+ * The labels of each metric in docs/reference/metrics.md, which the tidy test compares with the
+ * code.
+ */
 const labels = new Map(
-  [...(await read('docs/metrics.md')).matchAll(/^\| `(kvorum_\w+)` +\| \w+ +\| (.*?) +\|/gm)].map(
-    ([, name, label = '']) => [name, [...label.matchAll(/\w+/g)].map(String)],
-  ),
+  [
+    ...(await read('docs/reference/metrics.md')).matchAll(
+      /^\| `(kvorum_\w+)` +\| \w+ +\| (.*?) +\|/gm,
+    ),
+  ].map(([, name, label = '']) => [name, [...label.matchAll(/\w+/g)].map(String)]),
 );
 
 test('alerts and dashboard ask for metrics and labels that exist', () => {

@@ -23,7 +23,7 @@ export async function withoutLastNode(work) {
 
 /**
  * Checks that a documented use of the library fails with an error that matches `pattern`, and adds
- * `what` to its row in docs/libraries.md. When that use begins to work, the test says so.
+ * `what` to its row in docs/guides/libraries.md. When that use begins to work, the test says so.
  */
 export async function unsupported(what, pattern, use) {
   await rejects(async () => use(), pattern, what);

@@ -136,7 +136,7 @@ function scriptClient(nodes: readonly RunningNode[]): Client {
   };
 }
 
-/** Returns a non-cluster node-redis client with the options from docs/clients.md. */
+/** Returns a non-cluster node-redis client with the options from docs/guides/clients.md. */
 async function waitingNodeRedis({ url }: RunningNode): Promise<Client> {
   const client = createClient({ url, ...WAITING }).on('error', () => undefined);
   await client.connect();

@@ -1,4 +1,5 @@
-// Loads for the tests of `--memory`, and the check of the bound that docs/running.md states.
+// Loads for the tests of `--memory`, and the check of the bound that docs/operating/install.md
+// states.
 
 import { ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -9,7 +10,7 @@ import type { RunningNode } from './cluster-fixture.ts';
 import { processMemory } from './process-memory.ts';
 
 export const MIB = 1024 * 1024;
-/** The constant of docs/running.md. */
+/** The constant of docs/operating/install.md. */
 const PROCESS_BYTES = 300 * MIB;
 /** A client backs off for this time after a refusal. */
 const BACK_OFF_MS = 200;
@@ -80,7 +81,7 @@ export async function writeAndRead(node: RunningNode, set: DataSet, reads: numbe
   await runLoad(node, { count: reads, connections, depth, commandAt: read, expected: value });
 }
 
-/** What docs/running.md allows beside the constant for the connections of a data set. */
+/** What docs/operating/install.md allows beside the constant for the connections of a data set. */
 export function connectionBytesOf({ connections, valueBytes }: DataSet): number {
   return 4 * connections * valueBytes;
 }

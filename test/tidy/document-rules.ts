@@ -16,9 +16,9 @@ export const EXPECTED_DOCUMENTS = [
   'ARCHITECTURE.md',
   'CONTRIBUTING.md',
   'CHANGELOG.md',
-  'docs/disk-format.md',
-  'docs/errors.md',
-  'docs/formats.md',
+  'docs/internals/disk-format.md',
+  'docs/reference/errors.md',
+  'docs/internals/formats.md',
 ] as const;
 
 const LINK = /\]\(<?([^)\s>]+)>?(?:\s+"[^"]*")?\)/g;

@@ -1,12 +1,12 @@
-// The error codes in the code and the headings of docs/errors.md must be the same, and each code
-// must be used. So readers find the page of an error, and no page describes an error that cannot
-// occur.
+// The error codes in the code and the headings of docs/reference/errors.md must be the same, and
+// each code must be used. So readers find the page of an error, and no page describes an error that
+// cannot occur.
 
 import type { Finding, SourceFile } from './source-file.ts';
 import { isTestMaterial, lineAt } from './source-file.ts';
 
 const CODES_FILE = 'src/base/errors.ts';
-const PAGE = 'docs/errors.md';
+const PAGE = 'docs/reference/errors.md';
 
 export function errorPageFindings(codes: readonly string[], page: string): Finding[] {
   const headings = [...page.matchAll(/^## ([A-Z_]+)$/gm)];

@@ -76,13 +76,13 @@ test('nothing is left for later', () => expectNone(sizes.laterFindings(files)));
 test('no file is dead', () => expectNone(reachabilityFindings(files)));
 
 test('every error code has its page, and every page its code', () => {
-  expectNone(errorPageFindings(ERROR_CODES, read('docs/errors.md')));
+  expectNone(errorPageFindings(ERROR_CODES, read('docs/reference/errors.md')));
 });
 
-test('docs/metrics.md has a line for every metric, and only for them', () => {
+test('docs/reference/metrics.md has a line for every metric, and only for them', () => {
   const histograms = HISTOGRAM_ROWS.map(({ name }) => `${name} histogram`);
   const shown = [...METRIC_ROWS.map(({ name, type }) => `${name} ${type}`), ...histograms];
-  const lines = read('docs/metrics.md').matchAll(/^\| `(kvorum_\w+)` +\| (\w+)/gm);
+  const lines = read('docs/reference/metrics.md').matchAll(/^\| `(kvorum_\w+)` +\| (\w+)/gm);
   const described = [...lines].map(([, name, type]) => `${name} ${type}`);
   const missing = shown.filter((each) => !described.includes(each));
   const unknown = described.filter((each) => !shown.includes(each));

@@ -181,7 +181,7 @@ class Clients {
   }
 }
 
-/** As docs/operations.md has it. */
+/** As docs/operating/upgrade.md has it. */
 async function mayStop({ nodes }: RunningCluster, node: number): Promise<void> {
   const { httpUrl } = nodes[0] as RunningNode;
   const name = (nodes[node] as RunningNode).name;

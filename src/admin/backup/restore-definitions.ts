@@ -21,7 +21,7 @@ export interface RestoredDefinitions extends DefinitionOutcomes {
 
 const DEFAULT_USER_RESTORED =
   '  the user default has the passwords and rights of the backup; if that locks you out, see ' +
-  'docs/access.md#recovering-from-a-lock-out';
+  'docs/operating/access.md#recovering-from-a-lock-out';
 
 /**
  * Restores users and libraries and compares the keyspaces. With `onlyKeyspace`, only that keyspace

@@ -22,7 +22,8 @@ async function temporary(t: TestContext): Promise<string> {
 }
 
 /**
- * Builds a page with the only key of slot 7629: "k" with the value "hi", as in docs/disk-format.md.
+ * Builds a page with the only key of slot 7629: "k" with the value "hi", as in
+ * docs/internals/disk-format.md.
  */
 function page(): Buffer {
   const object = Buffer.from('01010501ac02010000000d18c2e2800000026869', 'hex');
@@ -45,13 +46,16 @@ async function written(directory: string) {
 }
 
 async function exampleInDocs(): Promise<string> {
-  const text = await readFile(new URL('../../../docs/disk-format.md', import.meta.url), 'utf8');
+  const text = await readFile(
+    new URL('../../../docs/internals/disk-format.md', import.meta.url),
+    'utf8',
+  );
   const [, section = ''] = text.split('\n## Backups\n');
   const [example = ''] = section.split('```\n').slice(-2);
   return example.replaceAll(/\s/g, '');
 }
 
-test('a data file matches docs/disk-format.md and reads back unchanged', async (t) => {
+test('a data file matches docs/internals/disk-format.md and reads back unchanged', async (t) => {
   const directory = await temporary(t);
   const file = await written(directory);
   const bytes = await readFile(join(directory, NAME));

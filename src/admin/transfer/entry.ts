@@ -49,7 +49,7 @@ export function clampExpiry(ms: number): number {
   return Math.max(1, Math.min(ms, Number.MAX_SAFE_INTEGER));
 }
 
-/** Server limits; see docs/limits.md. */
+/** Server limits; see docs/reference/limits.md. */
 export const KEY_BYTES_MAX = 16 * 1024;
 export const ARGUMENT_BYTES_MAX = 16 * 1024 * 1024;
 /** APPEND can grow a value up to the limit for an object, so an export may have such values. */

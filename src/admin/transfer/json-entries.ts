@@ -1,4 +1,4 @@
-// Encodes and decodes entries as JSON lines, as described in docs/moving.md:
+// Encodes and decodes entries as JSON lines, as described in docs/guides/migration.md:
 //
 //   {"keyspace":"default","key":"greeting","value":"hello","expiresAt":1798041622117}
 //   {"keyspace":"siblings","key":{"base64":"/wA="},"value":"new","siblings":[{"value":"old"}]}

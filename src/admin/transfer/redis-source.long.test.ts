@@ -57,17 +57,21 @@ it(
   },
 );
 
-it('keys that the user may not read are reported, the rest is read', requires('redis7'), async (t) => {
-  const source = await TestSource.start('redis7');
-  t.after(() => source.stop());
-  const rights = '+info +scan +type +strlen +get +pttl +multi +exec';
-  await source.runAll(['MSET open 1 secret 2', `ACL SETUSER u on >p/#% ~open ${rights}`]);
-  await source.run('FUNCTION', 'LOAD', LIBRARY);
-  const { listing, content } = await read(source.url.replace('//', '//u:p/#%@'));
-  const denied = 'key that the user of the source may not read';
-  assert.deepEqual(listing, { '0:open': '1@0', '0:secret': denied });
-  assert.match(content.omissions.lines().join(), /may have functions: 1/);
-});
+it(
+  'keys that the user may not read are reported, the rest is read',
+  requires('redis7'),
+  async (t) => {
+    const source = await TestSource.start('redis7');
+    t.after(() => source.stop());
+    const rights = '+info +scan +type +strlen +get +pttl +multi +exec';
+    await source.runAll(['MSET open 1 secret 2', `ACL SETUSER u on >p/#% ~open ${rights}`]);
+    await source.run('FUNCTION', 'LOAD', LIBRARY);
+    const { listing, content } = await read(source.url.replace('//', '//u:p/#%@'));
+    const denied = 'key that the user of the source may not read';
+    assert.deepEqual(listing, { '0:open': '1@0', '0:secret': denied });
+    assert.match(content.omissions.lines().join(), /may have functions: 1/);
+  },
+);
 
 it('a replica is read only while it is synchronized', requires('redis7'), async (t) => {
   const primary = await TestSource.start('redis7', '--repl-diskless-sync-delay', '0');

@@ -6,7 +6,7 @@
 // the budgets, which is cheaper than a timer for each request.
 //
 // A request for several nodes of another data center crosses the slow link once: one of them, the
-// delegate, relays it to the others there (docs/replication.md).
+// delegate, relays it to the others there (docs/internals/replication.md).
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';

@@ -1,5 +1,5 @@
-// Size limits and eviction on one node (docs/cache.md): the interface for the servers and for other
-// nodes.
+// Size limits and eviction on one node (docs/guides/cache.md): the interface for the servers and
+// for other nodes.
 //
 //   writes to copies ──► slot-ledger ──► usage-exchange ◄──► other nodes
 //   reads of clients ──► access-table ◄───────┘ │

@@ -1,7 +1,8 @@
 // Forwards a whole request to a primary of its key when this node is not a primary. A read may be
 // retried on another node. A write is retried only if it certainly never arrived, because a second
 // coordinator would give it a second dot. A delete or an expiry change is also retried after an
-// uncertain attempt, on the condition that nothing has been written since (docs/consistency.md).
+// uncertain attempt, on the condition that nothing has been written since
+// (docs/concepts/guarantees.md).
 //
 // A write that depends on the old value must be decided by one node, the slot leader. It goes
 // to the next primary only if the leader is down or cannot write at all, never because the leader

@@ -32,7 +32,7 @@ test('two targets, keyspaces or keys never share a record', () => {
   fc.assert(check);
 });
 
-test('the hint of docs/disk-format.md', () => {
+test('the hint of docs/internals/disk-format.md', () => {
   const at = { keyspace: 1 as KeyspaceNumber, slot: 0 as Slot, key: Buffer.from('k') };
   const put = hintPut({ target: 7, at, sinceMs: Date.UTC(2027, 0, 15, 8) });
   equal(`${put.key.toString('hex')} ${put.value.toString('hex')}`, '00000007016b 80a0f1c2b134');

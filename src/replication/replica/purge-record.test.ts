@@ -29,7 +29,7 @@ test('purge records are read back unchanged', () => {
   deepEqual([mark.key, mark.growth], [markRemoval(at).key, -markRemoval(at).growth]);
 });
 
-test('the records of docs/disk-format.md', () => {
+test('the records of docs/internals/disk-format.md', () => {
   const hex = ({ keyspace, key, value }: ReturnType<typeof markPut>) => {
     equal(keyspace, PURGE_KEYSPACE);
     return `${key.toString('hex')} ${value.toString('hex')}`;

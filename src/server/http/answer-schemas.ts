@@ -15,7 +15,7 @@ import type { Readiness, StatusPage } from './readiness.ts';
 /** The body of every error. The OpenAPI document defines it once, under this name. */
 export const ProblemAnswer = Type.Object(
   {
-    code: Type.String({ description: 'See docs/errors.md.' }),
+    code: Type.String({ description: 'See docs/reference/errors.md.' }),
     message: Type.String(),
     cause: Type.Optional(Type.String()),
     fix: Type.String({ description: 'What to do about it.' }),

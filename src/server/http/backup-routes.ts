@@ -1,7 +1,7 @@
 // Routes behind `kvorum backup` and `kvorum restore`. A backup requests the digests of all slots,
 // then the changed slots, page by page. A page is read from a quorum and belongs to no session, so
-// any node can serve the next page. A restore sends the pages back. docs/disk-format.md describes
-// the page format.
+// any node can serve the next page. A restore sends the pages back. docs/internals/disk-format.md
+// describes the page format.
 
 import type { FastifyInstance } from 'fastify';
 import Type, { type Static } from 'typebox';

@@ -1,5 +1,5 @@
 // HTTP errors. Each has the same body, { code, message, cause?, fix, docs }, with a code from
-// docs/errors.md, so that programs can react to it and people know what to do.
+// docs/reference/errors.md, so that programs can react to it and people know what to do.
 //
 // The status tells whether a retry is safe: after 503 nothing was written, after 504
 // (INDETERMINATE) the outcome is unknown, and after 412 the condition did not hold.
@@ -62,7 +62,7 @@ export function problemBody({ code, message, cause, fix }: Problem): Record<stri
   const isOurs = ERROR_CODES.some((each) => each === code);
   // Errors that exist only over HTTP share one heading.
   const heading = isOurs ? code.toLowerCase() : 'over-http';
-  return { code, message, cause, fix, docs: `docs/errors.md#${heading}` };
+  return { code, message, cause, fix, docs: `docs/reference/errors.md#${heading}` };
 }
 
 /** An error that exists only over HTTP, thrown by a handler. */
@@ -234,7 +234,7 @@ export function conditionFailed(): Problem {
 /** Returns the error for a topology change that the named nodes do not support. */
 export function olderRelease(names: readonly string[]): Problem {
   const message = `${names.join(', ')}: nodes of the release there cannot join or leave`;
-  const fix = 'Update these nodes first (docs/operations.md), then ask again.';
+  const fix = 'Update these nodes first (docs/operating/upgrade.md), then ask again.';
   return { status: 409, code: 'OLDER_RELEASE', message, fix };
 }
 

@@ -143,7 +143,7 @@ export function clientOf({ ip, socket }: FastifyRequest): string {
 
 function loginRefused(hasTried: boolean): ProblemError {
   const message = hasTried ? 'the user or the password is wrong' : 'this needs a password';
-  const fix = 'Send user and password (Authorization: Basic …), as docs/access.md shows.';
+  const fix = 'Send user and password (Authorization: Basic …), as docs/operating/access.md shows.';
   return new ProblemError({ status: 401, code: 'LOGIN_REFUSED', message, fix });
 }
 

@@ -222,19 +222,19 @@ describe('RespServer replies', () => {
       'a command of Redis that is missing',
       'LPUSH a b\r\n',
       "-ERR unknown command 'LPUSH', with args beginning with: 'a' 'b' " +
-        '(Kvorum has no lists: docs/redis.md)\r\n',
+        '(Kvorum has no lists: docs/reference/redis.md)\r\n',
     ],
     [
       'a command of a module',
       'JSON.GET a\r\n',
       "-ERR unknown command 'JSON.GET', with args beginning with: 'a' " +
-        '(Kvorum has no modules: docs/redis.md)\r\n',
+        '(Kvorum has no modules: docs/reference/redis.md)\r\n',
     ],
     [
       'a command that has another one in its place',
       'SAVE\r\n',
       "-ERR unknown command 'SAVE', with args beginning with: " +
-        '(writes go to the disk by themselves; for a copy: docs/backup.md)\r\n',
+        '(writes go to the disk by themselves; for a copy: docs/operating/backup.md)\r\n',
     ],
     [
       'an unknown subcommand',

@@ -365,6 +365,6 @@ function statusOf(failure: string): number {
 }
 
 function noToken(message: string): ProblemError {
-  const fix = 'Send Authorization: Bearer TOKEN (docs/http.md).';
+  const fix = 'Send Authorization: Bearer TOKEN (docs/reference/http.md).';
   return new ProblemError({ status: 401, code: 'LOGIN_REFUSED', message, fix });
 }

@@ -175,7 +175,9 @@ const MEMORY: readonly Row[] = [
     summary: 'Names the page that tells how memory is used.',
     run: () => ({
       kind: 'verbatim',
-      text: 'Memtables and caches have the size that the setting "memory" says: docs/running.md.',
+      text:
+        'Memtables and caches have the size that the setting "memory" says: ' +
+        'docs/operating/install.md.',
     }),
   }),
   memory({

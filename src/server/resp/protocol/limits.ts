@@ -1,7 +1,7 @@
 // The limits for Redis clients, and their defaults.
 //
 // A command that exceeds one of the first four limits is rejected, but its connection stays open:
-// the parser reads past it without storing it. docs/limits.md lists all limits.
+// the parser reads past it without storing it. docs/reference/limits.md lists all limits.
 
 import { getHeapStatistics } from 'node:v8';
 

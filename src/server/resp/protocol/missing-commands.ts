@@ -42,16 +42,16 @@ const KINDS: ReadonlyMap<string, string> = new Map(
 const OTHERWISE: readonly (readonly [names: string, hint: string])[] = [
   [
     'backup bgrewriteaof bgsave lastsave save',
-    'writes go to the disk by themselves; for a copy: docs/backup.md',
+    'writes go to the disk by themselves; for a copy: docs/operating/backup.md',
   ],
   [
     'failover psync replconf replicaof slaveof sync trimslots',
-    'nodes join and leave: docs/growing.md',
+    'nodes join and leave: docs/operating/scale.md',
   ],
   ['role sentinel', 'all nodes are equal: connect to any of them'],
-  ['migrate', 'for a copy in another store: docs/moving.md'],
+  ['migrate', 'for a copy in another store: docs/guides/migration.md'],
   ['bless delex digest hotkeys increx msetex', 'newer than Redis 7, which Kvorum follows'],
-  ['shutdown', 'a node ends with SIGTERM: docs/running.md'],
+  ['shutdown', 'a node ends with SIGTERM: docs/operating/install.md'],
   ['waitaof', 'WAIT counts the nodes that have it on disk'],
 ];
 
@@ -88,7 +88,7 @@ export function missingHint(name: string): string {
   const [, otherwise] = OTHERWISE.find(([names]) => names.split(' ').includes(lower)) ?? [];
   if (otherwise !== undefined) return `(${otherwise})`;
   const kind = OF_MODULES.test(name) ? 'modules' : KINDS.get(lower);
-  return kind === undefined ? '' : `(${LACKS} ${kind}: docs/redis.md)`;
+  return kind === undefined ? '' : `(${LACKS} ${kind}: docs/reference/redis.md)`;
 }
 
 /**

@@ -39,7 +39,8 @@ it('a script for Upstash runs, and the error for a missing command names it', as
   const push = `local rcall = redis.call
     rcall("SET", KEYS[1], 1)
     return rcall("LPUSH", KEYS[1], 1)`;
-  const error = /^-ERR Unknown Redis .* script 'LPUSH' \(Kvorum has no lists: docs\/redis.md\)/;
+  const error =
+    /^-ERR Unknown Redis .* script 'LPUSH' \(Kvorum has no lists: docs\/reference\/redis.md\)/;
   assert.match(String(await ask('EVAL', push, '1', 'a')), error);
   assert.match(String(await ask('EVAL', push, '2', 'a', 'b')), error, 'keys of several slots');
 });

@@ -2,7 +2,8 @@
 // only the commands that process their keys in time slices can be that large. All others do their
 // work in one piece, so they are refused beyond a size that takes about a tenth of a second.
 //
-// A new command has the default size unless it is listed here. docs/limits.md has the same table.
+// A new command has the default size unless it is listed here. docs/reference/limits.md has the
+// same table.
 
 import { replyOf } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';

@@ -1,0 +1,148 @@
+// Runs the commands of the tutorial and of the recipes in a shell, as a reader would, and compares
+// their output with the pages. In the pages, `…` stands for any text.
+
+import { match, ok, throws } from 'node:assert/strict';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { PROGRAM } from '../support/cluster-fixture.ts';
+import { freePorts } from '../support/free-ports.ts';
+import { requires, toolPath } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+
+interface Step {
+  readonly command: string;
+  readonly output: string;
+}
+
+const DEV = 'npx kvorum dev ';
+
+function readPage(name: string): Promise<string> {
+  return readFile(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
+}
+
+/** Returns the commands that follow a `$` prompt, each with the output below it. */
+function parseSteps(page: string): Step[] {
+  const blocks = [...page.matchAll(/^```sh\n(\$ [\s\S]*?)^```/gm)].map(([, block]) => `${block}`);
+  return blocks.flatMap((block) => {
+    return block
+      .split(/^\$ /m)
+      .slice(1)
+      .map((step) => {
+        const [command = '', ...output] = step.split('\n');
+        return { command, output: output.join('\n') };
+      });
+  });
+}
+
+/** Runs of white space are equivalent, because column widths depend on the values. */
+function patternOf(expected: string): RegExp {
+  const parts = expected.split('…').map((part) => {
+    const words = part.trim().split(/\s+/);
+    return words.map((word) => RegExp.escape(word)).join('\\s+');
+  });
+  return new RegExp(`^\\s*${parts.join('[\\s\\S]*')}\\s*$`);
+}
+
+/** The two terminals of the reader: one runs the cluster, and the other runs all other commands. */
+class Terminals {
+  readonly #directory: string;
+  readonly #port: number;
+  #cluster: ChildProcess | undefined;
+  #clusterOutput = '';
+
+  constructor(directory: string, port: number) {
+    this.#directory = directory;
+    this.#port = port;
+  }
+
+  async follow(step: Step): Promise<void> {
+    const command = this.#localize(step.command);
+    const expected = patternOf(this.#localize(step.output));
+    if (command.startsWith(DEV)) return match(await this.#startCluster(command), expected);
+    // The status is the only output that needs time to settle.
+    if (command === 'npx kvorum status') {
+      await until(`the status ${expected}`, async () => expected.test(await this.#run(command)));
+    } else match(await this.#run(command), expected, command);
+  }
+
+  async stopCluster(): Promise<void> {
+    if (this.#cluster === undefined || this.#cluster.exitCode !== null) return;
+    this.#cluster.kill('SIGINT');
+    await once(this.#cluster, 'close');
+  }
+
+  /** Replaces the ports and the process id of the page with those of this run. */
+  #localize(text: string): string {
+    const [, pid = ''] = /^n2 +\S+ +\S+ +(\d+)/m.exec(this.#clusterOutput) ?? [];
+    return text
+      .replace(/\b[78]00[1-4]\b/g, (port) => String(Number(port) - 7001 + this.#port))
+      .replace('PID_OF_N2', pid);
+  }
+
+  async #startCluster(command: string): Promise<string> {
+    await this.stopCluster();
+    const flags = [...command.slice(DEV.length).split(' '), '--port', String(this.#port)];
+    const cluster = spawn(process.execPath, [PROGRAM, 'dev', ...flags], {
+      cwd: this.#directory,
+      stdio: ['ignore', 'pipe', 'ignore'],
+    });
+    this.#cluster = cluster;
+    this.#clusterOutput = '';
+    cluster.stdout.setEncoding('utf8').on('data', (text) => (this.#clusterOutput += text));
+    await until('a ready cluster', () => /^ready$/m.test(this.#clusterOutput), { msMax: 120_000 });
+    return this.#clusterOutput;
+  }
+
+  /** Runs one command. The shell variable of the tutorial is kept in a file in between. */
+  #run(command: string): Promise<string> {
+    const script = `
+      npx() { shift; "$NODE" "$PROGRAM" "$@"; }
+      redis-cli() { command "$REDIS_CLI" --no-raw "$@"; }
+      SEEN=$(cat seen 2>/dev/null)
+      ${command}
+      echo "$SEEN" > seen`;
+    const env = {
+      PATH: process.env.PATH,
+      NODE: process.execPath,
+      PROGRAM,
+      REDIS_CLI: toolPath('redis-cli'),
+      KVORUM_URL: `redis://127.0.0.1:${this.#port}`,
+    };
+    return new Promise((resolve) => {
+      execFile('bash', ['-c', script], { cwd: this.#directory, env }, (_, stdout, stderr) => {
+        resolve(stdout + stderr);
+      });
+    });
+  }
+}
+
+test(
+  'the tutorial and the recipes print what their pages show',
+  requires('redis-cli', 'curl'),
+  async (t) => {
+    const directory = await mkdtemp(join(tmpdir(), 'kvorum-tutorial-'));
+    const terminals = new Terminals(directory, await freePorts(4));
+    t.after(async () => {
+      await terminals.stopCluster();
+      await rm(directory, { recursive: true });
+    });
+    const tutorial = await readPage('start.md');
+    const [, config = ''] = /^```toml\n([\s\S]*?)^```/m.exec(tutorial) ?? [];
+    await writeFile(join(directory, 'kvorum.toml'), config);
+    for (const page of [tutorial, await readPage('guides/recipes.md')]) {
+      const steps = parseSteps(page);
+      ok(steps.length >= 5, 'the page has commands');
+      for (const step of steps) await terminals.follow(step);
+    }
+  },
+);
+
+test('a difference in the output is noticed', () => {
+  match('a  b\nmore\nready\n', patternOf('a b\n…\nready\n'));
+  throws(() => match('(nil)\n', patternOf('OK\n')));
+  throws(() => match('OK\n', patternOf('')));
+});
