@@ -157,7 +157,7 @@ test('a vector survives a round trip and takes at most 5 bytes per writer', () =
   assert.ok(bytesOf([{ actor: actorOf(100, 3), counter: 2_000_000 }]).length <= 1 + 5);
 });
 
-test('a closed entry has 2^21 added to its node number, as docs/internals/disk-format.md shows', () => {
+test('a closed entry has 2^21 added to its node number, as the disk format specifies', () => {
   const bytes = Buffer.from('018580800103' + '02', 'hex');
   assert.deepEqual(readVector(new ByteReader(bytes)), [
     { actor: actorOf(5, 3), counter: 2, isClosed: true },

@@ -2,7 +2,7 @@
 // text only when a scraper asks for them.
 
 import type { MergeCounters } from '../merge/merger.ts';
-import type { FastPathCounters } from '../replication/batch/fast-path-counters.ts';
+import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
 import type { Admission } from '../replication/load/admission.ts';
 import type { HedgeCounters } from '../replication/quorum/hedger.ts';
 import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';

@@ -9,8 +9,8 @@ import type { Dot } from '../causality/dot.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
 import type { Edit } from '../datatypes/edit.ts';
-import type { FastPathCounters } from '../replication/batch/fast-path-counters.ts';
 import type { ConsistencyLevel } from './consistency-level.ts';
+import type { FastPathCounters } from './fast-path-counters.ts';
 import type { Durability } from './keyspace.ts';
 import type { Progress } from './quorum-requirement.ts';
 

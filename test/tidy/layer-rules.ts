@@ -34,6 +34,7 @@ const BELOW_PROTOCOL = [
 ];
 const BELOW_REPLICATION = [...BELOW_PROTOCOL, 'src/protocol/', 'src/merge/merger.ts'];
 const BELOW_NODE = [
+  ...FILTERED_JOBS,
   ...BELOW_REPLICATION,
   ...USERS,
   ...STORAGE_DOORS,
@@ -54,6 +55,7 @@ const BELOW_PROCESS = [
   'src/rdb/',
   'src/merge/', // the merge functions that a configuration may name
   'src/protocol/keyspace.ts', // the presets that a configuration may name
+  'src/protocol/size-limit.ts', // the eviction policies that a configuration may name
   'src/ring/slot.ts', // append-only files delete keys by slot
   'src/storage/open-engine.ts', // loaded by the thread of background jobs
   'src/storage/whole-file.ts', // the configured users, kept in the data directory

@@ -39,7 +39,7 @@ canary('skipped tests', skipFindings, [
   ['test/fixture.ts', "owner.skip('no disk');", true],
   ['test/a.test.ts', "test('may skip', requires('redis7'), run);", false],
   ['src/ring/a.test.ts', 'reader.skip(4);', false],
-  ['test/tools.ts', 'return { skip: reason };', false],
+  ['test/support/tools.ts', 'return { skip: reason };', false],
 ]);
 
 canary('layers', layerFindings, [
@@ -92,10 +92,10 @@ canary('purity', purityFindings, [
   ['src/ring/slot.ts', 'const a = Math.random();', true],
   ['src/ring/slot.ts', 'const a = process.pid;', true],
   ['src/ring/slot.ts', 'const a = b.process + b.performance; // await Date', false],
-  ['src/replication/write/write-quorum.ts', "import { a } from '../coordinator.ts';", true],
-  ['src/replication/write/write-quorum.ts', "import type { A } from '../coordinator.ts';", false],
-  ['src/replication/write/write-quorum.ts', "import type { A } from '../../host/host.ts';", true],
-  ['src/replication/write/write-quorum.ts', "import { a } from 'node:zlib';", true],
+  ['src/replication/quorum/write-quorum.ts', "import { a } from '../coordinator.ts';", true],
+  ['src/replication/quorum/write-quorum.ts', "import type { A } from '../coordinator.ts';", false],
+  ['src/replication/quorum/write-quorum.ts', "import type { A } from '../../host/host.ts';", true],
+  ['src/replication/quorum/write-quorum.ts', "import { a } from 'node:zlib';", true],
 ]);
 
 canary('the host seam', machineFindings, [

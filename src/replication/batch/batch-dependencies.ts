@@ -1,11 +1,11 @@
 // The dependencies shared by a node's fast-path reads, writes and linearizable requests.
 
+import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { PlainCopies } from '../replica/plain-copies.ts';
 import type { BatchScheduler } from './batch-scheduler.ts';
-import type { FastPathCounters } from './fast-path-counters.ts';
 import type { OpenPuts } from './open-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 import type { ReplicaSets } from './replica-sets.ts';

@@ -6,6 +6,7 @@
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import type { Answer, ClusterView, Question } from '../../protocol/cluster-view.ts';
+import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
 import type { ExpectedAnswers, GetOutcome, Receipt } from '../../protocol/request.ts';
@@ -14,7 +15,6 @@ import type { Reign } from '../leader/reign.ts';
 import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { FastPathCounters } from './fast-path-counters.ts';
 import type { MergedRequests } from './merged-requests.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';
 import type { BatchMeter } from './put-batch.ts';

@@ -27,6 +27,7 @@ import {
   type PassedQuestion,
 } from '../../protocol/cluster-view.ts';
 import type { OtherCopy } from '../../protocol/copies.ts';
+import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { StoreManyRequest } from '../../protocol/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
@@ -48,7 +49,6 @@ import {
 import { WriteQuorum } from '../quorum/write-quorum.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { PlainCopies } from '../replica/plain-copies.ts';
-import type { FastPathCounters } from './fast-path-counters.ts';
 import type { MergedRequests } from './merged-requests.ts';
 import { nameOf, type OpenPuts } from './open-puts.ts';
 

@@ -16,6 +16,7 @@
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import { createFastPathCounters, type UnbatchedReason } from '../../protocol/fast-path-counters.ts';
 import type { ExpectedAnswers, PlainRequests, PlainValue } from '../../protocol/request.ts';
 import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
@@ -25,7 +26,6 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { PlainCopies } from '../replica/plain-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
-import { createFastPathCounters, type UnbatchedReason } from './fast-path-counters.ts';
 import type { LocalRequests } from './forward-responder.ts';
 import { LinearizableRequests } from './linearizable-requests.ts';
 import { OpenPuts } from './open-puts.ts';

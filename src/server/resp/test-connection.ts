@@ -8,7 +8,7 @@ import { nodeRandom } from '../../host/node-random.ts';
 import type { Store } from '../../node/store.ts';
 import { testAccess } from '../access/test-access.ts';
 import { findCommand } from './command-table.ts';
-import { refusal } from './connection/pipeline.ts';
+import { refusal } from './connection/refusal.ts';
 import { runCommand } from './connection/run-command.ts';
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';

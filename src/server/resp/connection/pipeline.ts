@@ -23,11 +23,9 @@ import type { Clock, Log } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
 import { isUnserved, replyOf, replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
-import { missingHint } from '../protocol/missing-commands.ts';
 import {
   bytesOf,
   error,
-  errorWithBytes,
   isError,
   isPushes,
   type Reply,
@@ -36,7 +34,6 @@ import {
 import type { RespWriter } from '../protocol/resp-writer.ts';
 import type { Call, Command } from '../session/command.ts';
 import { isBarrier, keysOf } from '../session/command-keys.ts';
-import { checkCommandSize } from '../session/command-size.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, noteRefusal } from '../session/open-transaction.ts';
 import { countError } from '../session/recorded-call.ts';
@@ -44,6 +41,7 @@ import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
+import { type Found, LOADING, refusal } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
 export interface CommandSet {
@@ -763,56 +761,4 @@ export function isStreamed(reply: Reply): reply is StreamedArray {
     'kind' in reply &&
     reply.kind === 'streamed-array'
   );
-}
-
-/** The result of a command lookup; command-table.ts has the implementation. */
-export type Found =
-  | { readonly kind: 'command'; readonly command: Command }
-  | { readonly kind: 'unknown-command' }
-  | { readonly kind: 'unknown-subcommand'; readonly parent: Command };
-const LOADING = error('LOADING Kvorum is starting');
-/** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */
-const ECHOED_BYTES_MAX = 128;
-
-/**
- * Returns the error for a command that cannot be started, or undefined if it can. Clients and their
- * test suites match these texts, so they are exactly those of Redis 7.0.
- */
-export function refusal(
-  found: Found,
-  args: readonly Buffer[],
-  isReady: boolean,
-): Reply | undefined {
-  if (found.kind === 'unknown-command') return unknownCommand(args);
-  if (found.kind === 'unknown-subcommand') {
-    const sub = echo(args[1] as Buffer, ECHOED_BYTES_MAX);
-    return errorWithBytes(
-      `ERR unknown subcommand '${sub}'. Try ${found.parent.name.toUpperCase()} HELP.`,
-    );
-  }
-  const { name, arity, run } = found.command;
-  const isWrongCount = arity < 0 ? args.length < -arity : args.length !== arity;
-  if (isWrongCount || run === undefined) {
-    return error(`ERR wrong number of arguments for '${name}' command`);
-  }
-  // As in Redis, only commands with the flag `loading` run while the node starts. CLUSTER does not
-  // have the flag, because this node would report a cluster of only itself; clients must ask
-  // another node.
-  if (!isReady && !found.command.flags.includes('loading')) return LOADING;
-  return checkCommandSize(found.command, args);
-}
-
-function unknownCommand(args: readonly Buffer[]): Reply {
-  const name = echo(args[0] as Buffer, ECHOED_BYTES_MAX);
-  let rest = '';
-  for (let i = 1; i < args.length && rest.length < ECHOED_BYTES_MAX; i++) {
-    rest += `'${echo(args[i] as Buffer, ECHOED_BYTES_MAX - rest.length)}' `;
-  }
-  return errorWithBytes(
-    `ERR unknown command '${name}', with args beginning with: ${rest}${missingHint(name)}`,
-  );
-}
-
-function echo(word: Buffer, bytesMax: number): string {
-  return word.toString('latin1', 0, bytesMax);
 }

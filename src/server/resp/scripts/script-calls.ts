@@ -4,7 +4,8 @@
 import { lineOf } from '../../../base/errors.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { type Found, isStreamed } from '../connection/pipeline.ts';
+import { isStreamed } from '../connection/pipeline.ts';
+import type { Found } from '../connection/refusal.ts';
 import { needsRealStore, tooLong } from '../connection/run-command.ts';
 import { checkChannelName } from '../notify/channels.ts';
 import { errorText, replyOfThrown } from '../protocol/error-replies.ts';

@@ -1,0 +1,59 @@
+// Finds the errors with which a command is rejected before it runs: an unknown name, a wrong number
+// of arguments, or a node that is still starting.
+
+import { missingHint } from '../protocol/missing-commands.ts';
+import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
+import type { Command } from '../session/command.ts';
+import { checkCommandSize } from '../session/command-size.ts';
+
+/** The result of a command lookup; command-table.ts has the implementation. */
+export type Found =
+  | { readonly kind: 'command'; readonly command: Command }
+  | { readonly kind: 'unknown-command' }
+  | { readonly kind: 'unknown-subcommand'; readonly parent: Command };
+export const LOADING = error('LOADING Kvorum is starting');
+/** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */
+const ECHOED_BYTES_MAX = 128;
+
+/**
+ * Returns the error for a command that cannot be started, or undefined if it can. Clients and their
+ * test suites match these texts, so they are exactly those of Redis 7.0.
+ */
+export function refusal(
+  found: Found,
+  args: readonly Buffer[],
+  isReady: boolean,
+): Reply | undefined {
+  if (found.kind === 'unknown-command') return unknownCommand(args);
+  if (found.kind === 'unknown-subcommand') {
+    const sub = echo(args[1] as Buffer, ECHOED_BYTES_MAX);
+    return errorWithBytes(
+      `ERR unknown subcommand '${sub}'. Try ${found.parent.name.toUpperCase()} HELP.`,
+    );
+  }
+  const { name, arity, run } = found.command;
+  const isWrongCount = arity < 0 ? args.length < -arity : args.length !== arity;
+  if (isWrongCount || run === undefined) {
+    return error(`ERR wrong number of arguments for '${name}' command`);
+  }
+  // As in Redis, only commands with the flag `loading` run while the node starts. CLUSTER does not
+  // have the flag, because this node would report a cluster of only itself; clients must ask
+  // another node.
+  if (!isReady && !found.command.flags.includes('loading')) return LOADING;
+  return checkCommandSize(found.command, args);
+}
+
+function unknownCommand(args: readonly Buffer[]): Reply {
+  const name = echo(args[0] as Buffer, ECHOED_BYTES_MAX);
+  let rest = '';
+  for (let i = 1; i < args.length && rest.length < ECHOED_BYTES_MAX; i++) {
+    rest += `'${echo(args[i] as Buffer, ECHOED_BYTES_MAX - rest.length)}' `;
+  }
+  return errorWithBytes(
+    `ERR unknown command '${name}', with args beginning with: ${rest}${missingHint(name)}`,
+  );
+}
+
+function echo(word: Buffer, bytesMax: number): string {
+  return word.toString('latin1', 0, bytesMax);
+}
