@@ -167,7 +167,7 @@ test('a node with data that may or may not be a replacement stops serving', asyn
   await story.world.runFor(10_000);
   ok(story.node('n1').foreignClusters.isSuspended);
   equal(story.node('n1').served().writes, 'none');
-  match(story.warningsOf('n1').join(), /^n1 serves no clients.*rename its data daemon/);
+  match(story.warningsOf('n1').join(), /^n1 serves no clients.*rename its data directory/);
 
   for (const name of ['n1', 'n2']) story.cluster.crash(name);
   await story.start('n1');

@@ -146,7 +146,7 @@ for (const tool of SOURCE_TOOLS) {
       if (!name.includes('base')) continue;
       await copyFile(join(directory, name), join(source.directory, 'copy'));
       const { content } = await replay(join(source.directory, 'copy'), actual);
-      assert.match(content.omissions.lines().join(), /other files of the append-only daemon/);
+      assert.match(content.omissions.lines().join(), /other files of the append-only directory/);
     }
   });
 }

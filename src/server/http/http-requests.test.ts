@@ -123,7 +123,7 @@ test('a malformed pipeline and a discarded transaction run no command', async ()
   match(await ask('/pipeline', [set, ['GET', null]]), /^400 /);
   match(await ask('/multi-exec', [set, ['NOSUCH']]), /^400 \{"error":"EXECABORT .*NOSUCH/);
   for (const name of ['EXEC', 'DISCARD', 'RESET']) {
-    match(await ask('/multi-exec', [set, [name], set]), /^400 .*does not belong in a leader/);
+    match(await ask('/multi-exec', [set, [name], set]), /^400 .*does not belong in a transaction/);
   }
   const rules = ['on', '>secret', '~*', '+set'];
   equal(await ask('', ['ACL', 'SETUSER', 'plain', ...rules]), '200 {"result":"OK"}');
