@@ -113,7 +113,8 @@ class Terminals {
       KVORUM_URL: `redis://127.0.0.1:${this.#port}`,
     };
     return new Promise((resolve) => {
-      execFile('bash', ['-c', script], { cwd: this.#directory, env }, (_, stdout, stderr) => {
+      const options = { cwd: this.#directory, env };
+      execFile('bash', ['--norc', '-c', script], options, (_, stdout, stderr) => {
         resolve(stdout + stderr);
       });
     });
